@@ -97,15 +97,19 @@ static void write_failover(struct worker *w, const struct ha_action *a)
 	if (a->kind == HA_REWRITE_FAILOVER && a->name_count > 0)
 		text = encode_failover(w->store.c->failover_leader, w->plan.names[a->name_first], 0,
 			failover_options(w->store.c->failover_allow_slot_loss,
-				w->store.c->failover_terminates));
+				w->store.c->failover_terminates),
+			w->store.c->failover_cause);
 	else if (a->kind == HA_REWRITE_FAILOVER)
 		text = encode_failover(NULL, w->store.c->failover_candidate,
-			w->store.c->failover_scheduled ? w->store.c->failover_at_wall_us : 0, 0);
-	/* The WAL volume is filling, so no transaction may hold this switchover back (X111). */
+			w->store.c->failover_scheduled ? w->store.c->failover_at_wall_us : 0, 0,
+			"");
 	if (a->kind == HA_REQUEST_SWITCHOVER)
-		text = encode_failover(w->g.welcome.name, names_of(w, a)[0], 0,
-			pooler_anywhere(&w->pooler) ? FAILOVER_TERMINATE : 0);
-	store_failover(&w->store, text != NULL ? text : "{}", a->cas.version);
+		text = encode_failover(w->g.welcome.name,
+			a->name_count > 0 ? names_of(w, a)[0] : NULL, 0,
+			a->request.urgent && pooler_anywhere(&w->pooler) ? FAILOVER_TERMINATE : 0,
+			a->request.cause);
+	store_failover(&w->store, text != NULL ? text : "{}",
+		a->kind == HA_REQUEST_SWITCHOVER ? a->request.version : a->cas.version);
 	free(text);
 }
 

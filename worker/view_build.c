@@ -61,6 +61,7 @@ static void view_pg(const struct server *srv, struct ha_view *v)
 	v->sql = &srv->probe.facts;
 	v->files = &srv->files;
 	v->space = srv->disk.space;
+	v->temporary_bytes = srv->disk.temporary_bytes;
 	v->service = srv->service->facts;
 	v->service.collation = collations_fitness(srv);
 	int32_t installed = installed_version(srv);

@@ -115,7 +115,8 @@ enum files_op {
 	FILES_TIMELINES_DROP,
 	/* bytes: struct files_wal_scan. Answer: the same struct, one slice of the WAL further. */
 	FILES_WAL_SCAN,
-	/* Answer: struct pg_space (common/model/disk_space.h). */
+	/* Answer: struct pg_space (common/model/disk_space.h). With arg = 1 an int64_t follows, the
+	 * bytes in temporary files; a release before 0.4.0 does not send it. */
 	FILES_SPACE,
 	/* arg = timeline in pg_control, 0 = not known. Answer: struct files_wal_last. */
 	FILES_WAL_LAST,

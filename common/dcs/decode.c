@@ -264,6 +264,8 @@ static void decode_failover(struct cluster *c, const struct dcs_kv *kv)
 		c->failover_terminates = tag_bool(json_object_get(v, "terminate_transactions"));
 		str_copy_or_empty(c->failover_refused, sizeof(c->failover_refused),
 			json_string_value(json_object_get(v, "refused")));
+		str_copy_or_empty(c->failover_cause, sizeof(c->failover_cause),
+			json_string_value(json_object_get(v, "cause")));
 		const json_t *at = json_object_get(v, "scheduled_at");
 		if (at != NULL && !json_is_null(at) && json_truthy(at)) {
 			bool no_zone = false;

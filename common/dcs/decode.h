@@ -34,8 +34,8 @@ static inline unsigned failover_options(bool allow_slot_loss, bool terminate)
 	return (allow_slot_loss ? FAILOVER_ALLOW_SLOT_LOSS : 0) |
 	       (terminate ? FAILOVER_TERMINATE : 0);
 }
-/* scheduled_wall_us: 0 = now. */
-char *encode_failover(
-	const char *leader, const char *candidate, int64_t scheduled_wall_us, unsigned options);
+/* scheduled_wall_us: 0 = now. cause: why the agent requests it; "" = a user does. */
+char *encode_failover(const char *leader, const char *candidate, int64_t scheduled_wall_us,
+	unsigned options, const char *cause);
 /* Time with zone to microseconds since 1970; false: not understood, or no zone. */
 bool decode_time(const char *text, int64_t *out_wall_us, bool *out_no_zone);

@@ -19,8 +19,8 @@ char *encode_sync(const char *leader, int quorum, const char (*voters)[LIMIT_NAM
 	return json_compact(o);
 }
 
-char *encode_failover(
-	const char *leader, const char *candidate, int64_t scheduled_wall_us, unsigned options)
+char *encode_failover(const char *leader, const char *candidate, int64_t scheduled_wall_us,
+	unsigned options, const char *cause)
 {
 	json_auto_t *o = json_object();
 	int rc = 0;
@@ -32,6 +32,8 @@ char *encode_failover(
 		rc |= json_object_set_new(o, "allow_slot_loss", json_true());
 	if ((options & FAILOVER_TERMINATE) != 0)
 		rc |= json_object_set_new(o, "terminate_transactions", json_true());
+	if (cause[0] != '\0')
+		rc |= json_object_set_new(o, "cause", json_string(cause));
 	if (scheduled_wall_us != 0) {
 		char text[40];
 		clock_iso8601(scheduled_wall_us, text, sizeof(text));

@@ -152,6 +152,8 @@ struct cluster {
 	bool failover_scheduled, failover_schedule_bad; /* bad: no zone or unparsable */
 	bool failover_allow_slot_loss, failover_terminates;
 	char failover_refused[REFUSAL_BYTES]; /* why the leader removed the last request; or "" */
+	char failover_cause[CAUSE_BYTES]; /* why the leader's agent has requested it; "" = a user
+					     did */
 	int64_t failover_at_wall_us;
 	char failover_at[48]; /* as it stands in the store, for display */
 	/* sync */

@@ -29,7 +29,8 @@ enum ha_action_kind {
 	HA_CLEAR_FAILOVER, /* .cas: set /failover to {} */
 	/* .cas: keep the candidate only (pause); names = a new candidate (X116) */
 	HA_REWRITE_FAILOVER,
-	/* .cas, names = the candidate: set /failover to a switchover from this member (X111) */
+	/* .request, names = the candidate, if any: set /failover to a switchover from this member
+	 */
 	HA_REQUEST_SWITCHOVER,
 	HA_WRITE_SYNC,	  /* .write_sync, names = voters; this member is the leader. Await */
 	HA_DELETE_SYNC,	  /* .cas */
@@ -163,6 +164,11 @@ struct ha_action {
 		struct {
 			int64_t version; /* compare-and-swap on it; 0 = unconditional */
 		} cas;
+		struct {
+			int64_t version; /* of /failover, for compare-and-swap */
+			bool urgent;	 /* no open transaction may hold the switchover back */
+			char cause[CAUSE_BYTES];
+		} request;
 		struct {
 			bool create;	  /* only if the key is absent */
 			bool leader_only; /* only while this member holds the leader key */

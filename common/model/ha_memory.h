@@ -81,6 +81,7 @@ struct ha_race_memory {
 	/* Since when this member has delayed its own attempt because its service checks fail
 	 * (X204). */
 	int64_t unfit_ms;
+	int64_t leaving_ms;   /* the same, because it is leaving the cluster (X231) */
 	int64_t sync_version; /* version of /sync when the leader key was requested, or -1 */
 	/* During a manual switchover or failover: the version of /failover, and since when this
 	 * member has waited for another member to take the leader key (X57). */
@@ -229,10 +230,12 @@ struct ha_switchover_memory {
 	int64_t stream_wait_version, stream_wait_ms;
 	uint64_t stream_wait_lsn; /* the primary's LSN when the wait began */
 	bool stream_wait_logged, slot_wait_logged;
+	int64_t leaving_requested_ms; /* when this leader last requested one for X232; 0 = never */
 };
 
 /* Synchronous replication. */
 struct ha_sync_memory {
+	bool deleting; /* the snapshot does not show the requested deletion of /sync yet */
 	char last_ssn[LIMIT_SYNC_TEXT]; /* synchronous_standby_names as PostgreSQL last reported it
 					 */
 	uint64_t primary_flush_lsn;	/* flush LSN when synchronous_standby_names last changed */

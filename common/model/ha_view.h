@@ -166,6 +166,7 @@ struct ha_view {
 	const struct pg_sql *sql;
 	const struct pg_files *files;
 	struct pg_space space;
+	int64_t temporary_bytes;       /* of the temporary files of queries in the data directory */
 	struct space_need rewind_need; /* TASK_REWIND ended for lack of this; else 0 (X112) */
 	struct service_facts service;
 	const struct repair_facts *repair; /* NULL = nobody checks for a broken replica */

@@ -4,7 +4,8 @@
  * compare-and-swap; of two that start at once, the second is therefore judged against the first.
  *
  * Each holder is a lease. The workers remove one that was not renewed for OPERATION_LEASE_MS by
- * their own clocks. Only a rolling restart renews: the others soon show in keys of their own. */
+ * their own clocks. Only a rolling restart and a leave (leaving.h) are renewed: the others soon
+ * show in keys of their own. */
 #pragma once
 #include <stdbool.h>
 #include <stdint.h>

@@ -38,8 +38,8 @@ static void check_failover_round_trip(const struct cluster *c)
 {
 	/* The legacy form may have names that are not UTF-8, which JSON cannot hold. The target
 	 * "timestamp" checks the time. */
-	AUTO_FREE char *value = encode_failover(
-		c->failover_leader, c->failover_candidate, 0, c->failover_allow_slot_loss);
+	AUTO_FREE char *value = encode_failover(c->failover_leader, c->failover_candidate, 0,
+		c->failover_allow_slot_loss, c->failover_cause);
 	if (value == NULL)
 		return;
 	struct cluster *again = decode_key("failover", value);

@@ -292,14 +292,20 @@ def leave(site: Site, name: str | None = None) -> Order | None:
     def record(command: Command) -> None:
         site.undo_offered = False
         if "Removed " + host.name in command.output or host.name not in site.registered():
-            site.discard(host)
             removed.append(host)
+            # The command has said that the cluster still needs this node. It stops by itself after its switchover.
+            if "Keep it running" in command.output:
+                site.nodes.remove(host)
+            else:
+                site.discard(host)
 
     def afterwards(command: Command) -> None:
         if (host.name in site.registered()) == bool(removed):
             raise Violation(f"{command.line}: pgregent nodes {'still lists' if removed else 'no longer lists'} {host.name}")
         if removed and not command.ok and not site.away:
             site.leader.must("pgregent", "leave", host.name, "--force")
+        if removed and "Keep it running" in command.output:
+            site.discard(host)
     removed: list[Host] = []
     asked = site.rng.choice([h for h in site.data_nodes() if h is not host])
     return Order(asked, ["pgregent", "leave", host.name], record=record, afterwards=afterwards, effect=lambda: bool(removed))

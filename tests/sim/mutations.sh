@@ -56,6 +56,9 @@ failsafe: nobody empties the map (X71) | worker/ha/failsafe/failsafe.c | plan_ad
 service: a leader that fails its checks stays (X196) | worker/ha/outage/unfit_leader.c | return unfit_may_step_down(s) && s->m->unfit.cause != UNFIT_NONE | return false && s->m->unfit.cause != UNFIT_NONE
 service: a standby need not pass its checks (X196) | worker/ha/outage/unfit_leader.c | m->service == SERVICE_PASSED && | true &&
 race: a member that sorts text differently leads (X240) | common/model/may_lead.c | found |= LEAD_COLLATION; | found |= 0;
+leave: a leaving standby stays synchronous (X230) | worker/ha/sync/sync_state.c | !must_leave_sync(s, m) | true
+leave: a leaving member races like any other (X231) | worker/ha/election/race.c | s->m->race.leaving_ms + s->set->ttl_ms | s->m->race.leaving_ms | worker/ha/eligibility/peers.c | if (cluster_is_leaving(s->c, p->name)) | if (false)
+leave: a leaving leader stays (X232) | worker/ha/leader/leader.c | switchover_if_leaving(s); | (void)s;
 service: a standby that fails its checks is not delayed (X204) | worker/ha/election/race.c | s->m->race.unfit_ms + UNFIT_DELAY_MS | s->m->race.unfit_ms
 service: a leader that nobody reaches empties /sync (X197) | worker/ha/sync/sync.c | if (unfit_holds_sync( | if (false && unfit_holds_sync(
 hang: nobody gives way (X90) | worker/ha/outage/hung_primary.c | return v->hung && s->primary | return false && s->primary

@@ -123,6 +123,8 @@ void dcs_put_config(struct sim *s, int64_t version);
 /* ctl: one member key, or /initialize, is deleted. */
 void dcs_remove_member(struct sim *s, int node);
 void dcs_clear_init(struct sim *s);
+/* pgregent leave begins, or has waited long enough: the cluster must no longer need the node. */
+void dcs_put_leaving(struct sim *s, int node, bool begin);
 /* ... with a time; 0 and bad: one that nobody can read */
 void dcs_put_schedule(struct sim *s, int leader, int candidate, int64_t at_us, bool bad);
 void dcs_put_init(struct sim *s, int sysid);

@@ -1,6 +1,7 @@
 /* The simulated store as operators and accidents change it, past every condition. */
 #include <stdio.h>
 
+#include "common/model/leaving.h"
 #include "tests/sim/sim.h"
 
 void dcs_put_config(struct sim *s, int64_t version)
@@ -18,6 +19,19 @@ void dcs_remove_member(struct sim *s, int node)
 		return;
 	dcs_member_gone(s, node);
 	dcs_changed(s);
+}
+
+void dcs_put_leaving(struct sim *s, int node, bool begin)
+{
+	struct lock_holder h = { .kind = HOLDER_LEAVE };
+	struct operation_lock *l = &s->dcs.now.c.operation;
+	sim_put(h.name, sizeof(h.name), sim_name(node));
+	struct sim_snapshot *now = dcs_snapshot(s);
+	if (!begin && leaving_need(&now->c, h.name) != NEED_NONE)
+		violation(s, "V1", "%s is leaving, and the cluster still needs it", h.name);
+	snapshot_drop(s, now);
+	if (begin ? operation_lock_put(l, &h, s->now_ms) : operation_lock_drop(l, &h))
+		l->version = dcs_changed(s);
 }
 
 void dcs_clear_init(struct sim *s)

@@ -216,7 +216,9 @@ static void write_failover(struct sim *s, int node, const struct ha_action *a)
 {
 	const struct sim_worker *w = &s->nodes[node].w;
 	struct sim_op *op = store_op(s, node, DCS_SET_FAILOVER);
-	op->version = a->cas.version;
+	op->version = a->kind == HA_REQUEST_SWITCHOVER ? a->request.version : a->cas.version;
+	if (a->kind == HA_REQUEST_SWITCHOVER)
+		op->failover_leader = (int8_t)node;
 	if (a->kind == HA_REWRITE_FAILOVER && w->snap)
 		op->failover_candidate = (int8_t)sim_index(w->snap->c.failover_candidate);
 	submit(s, node, op, false);
@@ -358,6 +360,7 @@ static void store_action(struct sim *s, int node, const struct ha_action *a, boo
 	case HA_WRITE_SYNC:
 	case HA_DELETE_SYNC: write_sync(s, node, a, awaited); break;
 	case HA_CLEAR_FAILOVER:
+	case HA_REQUEST_SWITCHOVER:
 	case HA_REWRITE_FAILOVER: write_failover(s, node, a); break;
 	case HA_FAILSAFE_HOLD:
 		if (worker_cluster(&s->nodes[node])->failsafe_count <= 1) {

@@ -92,7 +92,8 @@ static void request_changes(struct explain *ex, const struct cluster *c, bool fi
 		event(ex->g, EVENT_SWITCHOVER_REQUESTED,
 			.operation = c->failover_leader[0] != '\0' ? "switchover" : "failover",
 			.member = c->failover_candidate[0] != '\0' ? c->failover_candidate
-								   : "any replica");
+								   : "any replica",
+			.reason = c->failover_cause);
 	if (c->failover_candidate[0] != '\0' && !c->failover_scheduled)
 		snprintf(ex->race.reason, sizeof(ex->race.reason), "the request named %s",
 			c->failover_candidate);

@@ -13,9 +13,13 @@ static void detect_space(struct explain *ex)
 	ha_space_warning(ex->view, ex->g->mem, text);
 	if (text[0] != '\0')
 		condition_holds(&ex->conditions, CONDITION_WAL_VOLUME_LOW, .reason = text);
+	AUTO(buf) temporary = BUF_INIT(FIELD_TEXT_BYTES);
+	if (ex->server->disk.temporary_bytes >= DATA_FREE_MIN_BYTES / 4)
+		text_of_bytes(ex->server->disk.temporary_bytes, &temporary);
 	if (space->wal_total != 0 && !space->same_volume && space->data_free < DATA_FREE_MIN_BYTES)
 		condition_holds(&ex->conditions, CONDITION_DATA_VOLUME_LOW,
-			.bytes = space->data_free, .limit_bytes = DATA_FREE_MIN_BYTES);
+			.bytes = space->data_free, .limit_bytes = DATA_FREE_MIN_BYTES,
+			.reason = buf_str(&temporary));
 }
 
 /* A standby's copies of slots are never active, and they retain what the primary's slots do. */

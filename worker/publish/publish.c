@@ -94,7 +94,8 @@ static json_t *cluster_head(const struct cluster *c)
 		AUTO_FREE char *text = encode_failover(c->failover_leader, c->failover_candidate,
 			c->failover_scheduled && !c->failover_schedule_bad ? c->failover_at_wall_us
 									   : 0,
-			failover_options(c->failover_allow_slot_loss, c->failover_terminates));
+			failover_options(c->failover_allow_slot_loss, c->failover_terminates),
+			c->failover_cause);
 		json_object_set_new(
 			o, "failover", text != NULL ? json_read_str(text) : json_null());
 	} else {

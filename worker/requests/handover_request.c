@@ -218,7 +218,7 @@ static void on_key_written(const struct dcs_event *e, void *arg)
 static void write_key(struct waiter *x)
 {
 	AUTO_FREE char *text = encode_failover(x->from, x->candidate, x->at_wall_us,
-		failover_options(x->allow_slot_loss, x->terminates));
+		failover_options(x->allow_slot_loss, x->terminates), "");
 	struct dcs_op op = { .kind = DCS_SET_FAILOVER, .value = text };
 	if (text != NULL) {
 		dcs_submit(x->rq->store->dcs, &op, on_key_written, x);

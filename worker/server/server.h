@@ -103,6 +103,7 @@ struct server {
 	/* disk_watch.c */
 	struct disk_watch {
 		struct pg_space space;
+		int64_t temporary_bytes;
 		bool asked;
 		/* The most bytes that were available for WAL since an HA cycle last ran or was
 		 * requested. If space is scarce, a drop of one WAL segment below this value

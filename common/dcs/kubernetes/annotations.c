@@ -32,7 +32,7 @@ static const struct row {
 	{ "operation", KUBE_CONFIG, .note = "operation" },
 	{ "failover", KUBE_FAILOVER, NULL,
 		{ "leader", "member", "scheduled_at", "allow_slot_loss", "terminate_transactions",
-			"refused" },
+			"refused", "cause" },
 		0 },
 	{ "sync", KUBE_SYNC, NULL, { "leader", "sync_standby", "quorum" }, 0 },
 	{ "members/", KUBE_POD, .note = "status" },

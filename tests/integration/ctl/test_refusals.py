@@ -55,7 +55,7 @@ def test_switchover(pair):
             print(repr(x50.text()))
             assert re.search(r"\] n0: switchover: .* of .*B \(\d+%\)", x50.text())
             lines = x50.screen()
-        assert lines[0].startswith("Reason: n0: the manual switchover or failover was refused: ") and "rule=X50" in lines[0]
+        assert lines[0].startswith("Reason: n0: the switchover or failover was refused: ") and "rule=X50" in lines[0]
         assert lines[1].startswith("Reason: n1: does not stream from n0: ") and lines[2].startswith("To do:  Check that PostgreSQL runs on n0")
 
         n0.sql("INSERT INTO t SELECT generate_series(1, 60000)")

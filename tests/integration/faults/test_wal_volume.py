@@ -8,7 +8,7 @@ import pytest
 from failures.divergence import diverge
 from failures.faults import Cluster, WriteProbe, made, wait_until
 from namespaces.mounts import SmallDisk
-from basics.util import as_pg_user, program
+from basics.util import as_pg_user, give_to_pg_user, program
 from failures.wal_space import MB, SEGMENT, metric, set_config, write_segment
 
 pytestmark = pytest.mark.root
@@ -123,6 +123,28 @@ def test_rewind_that_runs_out_of_space_deletes_nothing(work):
         assert os.path.exists(n0.dir + "/data/global/pg_control") and n0.copies() == 0
         disk.grow(400 * MB)
         wait_until(n0.streams_from_somebody, 120, "n0 follows")
+    finally:
+        c.stop()
+        disk.close()
+
+
+def test_the_agents_own_switchover_names_temporary_files(work):
+    c = Cluster(work, n=2, ttl=60)
+    n0, n1 = c.members
+    disk = SmallDisk(n0.dir + "/data", 480 * MB)
+    try:
+        os.chmod(disk.path, 0o700)
+        made(c).wait_followed(n0)
+        wait_until(lambda: c.store.json("members/n1").get("wal_room"), 30, "n1 publishes its room")
+        os.makedirs(n0.dir + "/data/base/pgsql_tmp/pgsql_tmp7.0.fileset")
+        give_to_pg_user(n0.dir + "/data/base/pgsql_tmp")
+        with open(n0.dir + "/data/base/pgsql_tmp/pgsql_tmp7.0.fileset/i1of2.p0.0", "wb") as f:
+            os.posix_fallocate(f.fileno(), 0, disk.free_bytes() - 3 * SEGMENT - 8 * MB)
+        assert c.wait_leader(120, but=n0) is n1
+        cause = r"its WAL volume is filling up, with \d+ MB left, temporary files of queries take [1-9]\d\d MB"
+        wait_until(lambda: re.search("automatic switchover from n0: " + cause, str(c.store.json("history"))), 60, "/history has the cause")
+        why = subprocess.run([program("pgregentctl"), "-c", n1.yml, "why"], capture_output=True, text=True, timeout=60, **as_pg_user()).stdout
+        assert re.search("agent requested a switchover to n1: " + cause, why) and "manual" not in why and "asked for" not in why, why
     finally:
         c.stop()
         disk.close()

@@ -49,7 +49,7 @@ static const struct {
 		"{'leader': 'a', 'quorum': '1', 'sync_standby': 'b,c'}" },
 	{ "failover", "{}",
 		"{'leader': null, 'member': null, 'scheduled_at': null, 'allow_slot_loss': "
-		"null, 'terminate_transactions': null, 'refused': null}" },
+		"null, 'terminate_transactions': null, 'refused': null, 'cause': null}" },
 	{ "members/a", "{\"state\":\"running\"}", "{'status': '{\"state\":\"running\"}'}" },
 };
 

@@ -463,6 +463,50 @@ static void test_conflict(void **state)
 	free(f);
 }
 
+/* X230: /sync keeps a leaving standby until the other one could win a leader race alone. */
+static void test_leaving_standby(void **state)
+{
+	(void)state;
+	struct fx *f = leader(SYNC_QUORUM);
+	sender(f, "b", f->sql.flush_lsn);
+	sender(f, "c", f->sql.flush_lsn);
+	assert_true(settle(f, 20));
+	expect(f, "ANY 1 (b,c)", "a", 1, "b,c");
+	f->sql.flush_lsn += 100;
+	f->c.operation =
+		(struct operation_lock){ .count = 1, .holders = { { HOLDER_LEAVE, "c" } } };
+	assert_true(settle(f, 20));
+	expect(f, "ANY 1 (b)", "a", 1, "b,c");
+	f->senders[0].flush_lsn = f->sql.flush_lsn;
+	assert_true(settle(f, 20));
+	expect(f, "ANY 1 (b)", "a", 0, "b");
+	free(f);
+}
+
+/* X230: the last standby leaves /sync only when the member that is being cloned has entered it. */
+static void test_leaving_standby_awaits_a_clone(void **state)
+{
+	(void)state;
+	struct fx *f = leader(SYNC_QUORUM);
+	struct member *b = &f->members[1];
+	FX_SET(b->state, "creating replica");
+	b->replication_state[0] = '\0';
+	sender(f, "c", f->sql.flush_lsn);
+	assert_true(settle(f, 20));
+	f->c.operation =
+		(struct operation_lock){ .count = 1, .holders = { { HOLDER_LEAVE, "c" } } };
+	assert_true(settle(f, 20));
+	expect(f, "ANY 1 (c)", "a", 0, "c");
+	FX_SET(b->state, "running");
+	FX_SET(b->replication_state, "streaming");
+	assert_true(settle(f, 20));
+	expect(f, "ANY 1 (c)", "a", 0, "c");
+	sender(f, "b", f->sql.flush_lsn);
+	assert_true(settle(f, 20));
+	expect(f, "ANY 1 (b)", "a", 0, "b");
+	free(f);
+}
+
 static void test_off(void **state)
 {
 	(void)state;
@@ -471,10 +515,18 @@ static void test_off(void **state)
 	f->c.sync_version = 4;
 	FX_SET(f->c.sync_leader, "a");
 	fx_run(f);
-	const struct ha_action *del = fx_find(f, HA_DELETE_SYNC), *set = fx_find(f, HA_SET_SSN);
-	assert_true(del != NULL && set != NULL && del < set);
-	assert_int_equal(del->cas.version, 4);
-	assert_false(set->ssn.managed);
+	assert_int_equal(fx_find(f, HA_DELETE_SYNC)->cas.version, 4);
+	/* Commits keep waiting for the standbys that the key names, until the DCS has deleted it.
+	 */
+	fx_run(f);
+	assert_non_null(fx_find(f, HA_DELETE_SYNC));
+	assert_null(fx_find(f, HA_SET_SSN));
+	assert_null(strstr(f->notes, "Disabled"));
+	f->c.sync_key_exists = false;
+	f->c.sync_leader[0] = '\0';
+	fx_run(f);
+	assert_false(fx_find(f, HA_SET_SSN)->ssn.managed);
+	assert_non_null(strstr(f->notes, "Disabled synchronous replication"));
 	free(f);
 }
 
@@ -789,6 +841,8 @@ int main(void)
 		cmocka_unit_test(test_priority_foreign),
 		cmocka_unit_test(test_conflict),
 		cmocka_unit_test(test_off),
+		cmocka_unit_test(test_leaving_standby_awaits_a_clone),
+		cmocka_unit_test(test_leaving_standby),
 		cmocka_unit_test(test_candidates),
 		cmocka_unit_test(test_quorum_machine),
 		cmocka_unit_test(test_priority_to_quorum),

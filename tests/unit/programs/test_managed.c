@@ -55,6 +55,10 @@ static void votes(void **state)
 		{ "Vr Vr Ls", true, { VOTE_REMOVE, 1 } },
 		{ "Vrp Vr", false, { VOTE_REMOVE, 1 } },
 		{ "Vr Vrp", false, { VOTE_TRANSFER, 1 } },
+		/* A removed node keeps its vote while the majority needs it; a lost one goes first.
+		 */
+		{ "Vr Vs Vrx", false, { VOTE_NOTHING, 2 } },
+		{ "Vr Vsx Vrx", false, { VOTE_REMOVE, 1 } },
 		{ "Vr Ls -w", false, { VOTE_NOTHING, 0 } },
 		{ "Vr Ls!", false, { VOTE_NOTHING, 0 } },
 		{ "Vr Ls! -w", false, { VOTE_REMOVE, 1 } },

@@ -5,7 +5,8 @@
  * 3. Poll the other members, and yield to one with more WAL or a higher priority (D11).
  *    race_peers_allow() in eligibility/peers.c compares them.
  * 4. Wait for the last leader if this member lacks its WAL (X81), or after pgregentctl start
- *    (X202). Wait briefly for another standby if this member fails its service checks (X204).
+ *    (X202). Wait briefly for another standby if this member fails its service checks (X204),
+ *    and longer if it is leaving the cluster (X231).
  * 5. Request the leader key (C2). The DCS grants it to one member, which leader.c then promotes.
  *
  * A member that fails a step, or cannot tell whether it may lead, follows the winner. During a

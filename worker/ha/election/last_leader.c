@@ -148,6 +148,10 @@ static const char *promotion_cause(const struct step *s, char *out, size_t size)
 {
 	const char *old = s->m->seen.leader;
 	const struct member *m = cluster_member_peek(s->c, old);
+	if (s->c->failover_present && s->c->failover_cause[0] != '\0') {
+		snprintf(out, size, "automatic switchover from %s", s->c->failover_leader);
+		return s->c->failover_cause;
+	}
 	if (s->c->failover_present && s->c->failover_leader[0] != '\0')
 		snprintf(out, size, "switchover from %s, asked for", s->c->failover_leader);
 	else if (s->c->failover_present)

@@ -1,4 +1,5 @@
 /* Decides whether this member may lead (rules D), and requests the free leader key (rules C). */
+#include "common/model/leaving.h"
 #include "worker/ha/election/election.h"
 #include "worker/ha/eligibility/eligibility.h"
 #include "worker/ha/failsafe/failsafe.h"
@@ -208,6 +209,37 @@ static bool fit_standby_awaited(struct step *s)
 		      : "this machine may sort text differently from the last leader");
 }
 
+/* Whether a member that stays has every commit that this one has. */
+static bool another_has_my_commits(const struct step *s)
+{
+	if (s->sync_active && !cluster_sync_matches(s->c, s->v->name))
+		return true;
+	for (unsigned i = 0; i < s->peer_count; i++) {
+		const struct ha_peer *p = &s->v->peers[i];
+		if (race_peer_obstacles(s, p) == 0 && !race_peer_barred(s, p) &&
+			p->position >= my_position(s) && !cluster_is_leaving(s->c, p->name))
+			return true;
+	}
+	return false;
+}
+
+/* A member that is leaving the cluster leaves the key to one that stays. That one may be unable to
+ * take it for a reason that its response does not show, so the wait ends after one ttl (X231). */
+static bool staying_member_awaited(struct step *s)
+{
+	if (!cluster_is_leaving(s->c, s->v->name) || s->primary ||
+		str_eq(s->c->failover_candidate, s->v->name) || !another_has_my_commits(s))
+		return false;
+	if (s->m->race.leaving_ms == 0)
+		s->m->race.leaving_ms = s->v->now_ms;
+	int64_t until_ms = s->m->race.leaving_ms + s->set->ttl_ms;
+	if (s->v->now_ms >= until_ms)
+		return false;
+	plan_wake(s, until_ms);
+	return plan_done(s, RULE_X231,
+		"leaving the leader key to another member: this member is leaving the cluster");
+}
+
 bool race_answer(struct step *s, bool yes)
 {
 	/* The result of the collation check may have arrived during a poll (X240). */
@@ -218,6 +250,8 @@ bool race_answer(struct step *s, bool yes)
 	if (stopped_leader_awaited(s))
 		return true;
 	if (last_leader_awaited(s))
+		return true;
+	if (staying_member_awaited(s))
 		return true;
 	if (fit_standby_awaited(s))
 		return true;
@@ -231,7 +265,7 @@ void race_remember(struct step *s)
 {
 	if (!s->unlocked)
 		s->m->race.backoff_ms = s->m->race.wait_ms = s->m->race.unfit_ms =
-			s->m->race.left_to_ms = 0;
+			s->m->race.leaving_ms = s->m->race.left_to_ms = 0;
 }
 
 bool rule_no_leader(struct step *s)

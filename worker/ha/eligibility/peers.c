@@ -1,5 +1,6 @@
 /* Compares this member with the responses of the others, by LSN, timeline, priority and votes. */
 #include "common/model/history.h"
+#include "common/model/leaving.h"
 #include "worker/ha/eligibility/eligibility.h"
 #include "worker/ha/failsafe/failsafe.h"
 
@@ -54,6 +55,9 @@ static bool comes_first(struct step *s, const struct ha_peer *p, const char *for
 	/* Ignore priorities if this member led before pgregentctl stop, because the peer then waits
 	 * for this member to take the leader key (X202). */
 	if (str_eq(s->m->stop.leader, s->v->name))
+		return false;
+	/* A peer that is leaving the cluster waits for this member (X231). */
+	if (cluster_is_leaving(s->c, p->name))
 		return false;
 	if (former[0] != '\0' && str_eq(former, p->name)) {
 		plan_note(s, HA_LOG_INFO,

@@ -50,6 +50,7 @@ static void checkpoint_step(struct step *s)
 static bool leader_continue(struct step *s)
 {
 	checkpoint_step(s);
+	switchover_if_leaving(s);
 	space_request_switchover(s);
 	if (s->standby) {
 		history_of_remote(s);

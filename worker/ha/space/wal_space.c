@@ -2,8 +2,10 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "common/model/leaving.h"
 #include "worker/ha/eligibility/eligibility.h"
 #include "worker/ha/space/space.h"
+#include "worker/ha/switchover/switchover.h"
 
 /* The WAL volume's fill rate is averaged over a period of one to two times RATE_WINDOW_MS. A period
  * that has just begun counts as at least RATE_SPAN_MIN_MS, because a single new WAL segment would
@@ -28,6 +30,7 @@
  * cannot write until it has replayed them. */
 #define REPLAY_LAG_MAX	 (1024 * SPACE_MB)
 #define MEASURE_AGAIN_MS 60000 /* how long to trust the estimated disk space for pg_rewind */
+#define TEMPORARY_TEXT	 60
 
 static int64_t min_of(int64_t a, int64_t b)
 {
@@ -80,10 +83,21 @@ static void measure_rate(struct step *s, int64_t room)
 	m->fill_rate = max_of(m->older.room - room, 0) / span_ms * 1000;
 }
 
+/* Names the temporary files of queries if they take a noticeable part of the WAL volume. */
+static const char *temporary_text(const struct ha_view *v, char out[static TEMPORARY_TEXT])
+{
+	out[0] = '\0';
+	if (v->space.same_volume && v->temporary_bytes >= v->space.segment_bytes &&
+		v->temporary_bytes >= space_wal_room(&v->space) / 4)
+		snprintf(out, TEMPORARY_TEXT, ", temporary files of queries take %" PRId64 " MB",
+			v->temporary_bytes / SPACE_MB);
+	return out;
+}
+
 void ha_space_warning(
 	const struct ha_view *v, const struct ha_memory *m, char out[static HA_SPACE_TEXT_LEN])
 {
-	char pace[64] = "", archive[64] = "";
+	char pace[64] = "", archive[64] = "", temporary[TEMPORARY_TEXT];
 	int64_t room = space_wal_room(&v->space);
 	out[0] = '\0';
 	if (!m->space.low || v->space.wal_total == 0)
@@ -95,8 +109,9 @@ void ha_space_warning(
 		snprintf(archive, sizeof(archive), ", %u segments wait for archiving",
 			v->space.unarchived);
 	snprintf(out, HA_SPACE_TEXT_LEN,
-		"WAL volume is nearly full: %" PRId64 " MB of %" PRId64 " MB left%s%s",
-		room / SPACE_MB, v->space.wal_total / SPACE_MB, pace, archive);
+		"WAL volume is nearly full: %" PRId64 " MB of %" PRId64 " MB left%s%s%s",
+		room / SPACE_MB, v->space.wal_total / SPACE_MB, pace, temporary_text(v, temporary),
+		archive);
 }
 
 static void judge_room(struct step *s, int64_t room)
@@ -174,8 +189,8 @@ static bool is_candidate(const struct step *s, const struct member *p)
 {
 	return !str_eq(p->name, s->v->name) && p->wal_room >= 2 * critical_threshold(s) &&
 	       str_eq(p->state, "running") && !member_is_never_elected(p) &&
-	       p->api_url[0] != '\0' && (!s->sync_active || cluster_sync_is_voter(s->c, p->name)) &&
-	       keeps_up(s, p);
+	       !cluster_is_leaving(s->c, p->name) && p->api_url[0] != '\0' &&
+	       (!s->sync_active || cluster_sync_is_voter(s->c, p->name)) && keeps_up(s, p);
 }
 
 /* Whether a is a better switchover candidate than b. If a switchover was already requested without
@@ -243,8 +258,11 @@ void space_request_switchover(struct step *s)
 	m->requested_ms = v->now_ms;
 	m->obstacle_logged = false;
 	memcpy(m->candidate, candidate->name, sizeof(m->candidate));
-	struct ha_action *a = plan_add(s, HA_REQUEST_SWITCHOVER);
-	a->cas.version = s->c->failover_version;
+	char cause[CAUSE_BYTES], temporary[TEMPORARY_TEXT];
+	snprintf(cause, sizeof(cause), "its WAL volume is filling up, with %" PRId64 " MB left%s",
+		room / SPACE_MB, temporary_text(v, temporary));
+	struct ha_action *a = switchover_request(s, cause);
+	a->request.urgent = true;
 	bool fits = plan_name(s, a, candidate->name);
 	INVARIANT(fits);
 	plan_note(s, HA_LOG_WARNING,

@@ -18,6 +18,11 @@ bool switchover_demote(struct step *s);
 bool switchover_begin(struct step *s, enum poll_use use);
 bool switchover_polled(struct step *s, bool possible);
 
+/* own_request.c */
+/* Requests a switchover from this leader. The caller may name a candidate in the action. */
+struct ha_action *switchover_request(struct step *s, const char *cause);
+void switchover_if_leaving(struct step *s); /* X232 */
+
 /* candidate_ready.c */
 int64_t candidate_begin_wait(struct step *s);
 bool candidate_is_expected(const struct step *s);

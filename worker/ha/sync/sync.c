@@ -1,5 +1,7 @@
 /* Changes /sync and synchronous_standby_names, on a primary or before a promotion. */
 #include "worker/ha/sync/sync.h"
+
+#include "common/model/leaving.h"
 #include "worker/ha/sync/sync_state.h"
 
 #define SYNC_WRITES_MAX 8    /* limit on /sync writes per HA cycle; any change needs fewer */
@@ -117,8 +119,8 @@ static bool is_being_cloned(const struct step *s, const char *name)
 	return m != NULL && str_eq(m->state, pg_state_word(PG_STATE_CREATING_REPLICA));
 }
 
-/* Whether a standby must leave /sync because it is being cloned, and so has lost its commits. Sets
- * *out_kept to the standbys that may stay (X62). */
+/* Whether a standby must leave /sync because it is being cloned, and so has lost its commits
+ * (X62), or is about to take them away (X230). Sets *out_kept to the standbys that may stay. */
 static bool voters_lost_data(
 	const struct step *s, const struct sync_state *st, struct qset *out_kept)
 {
@@ -126,7 +128,7 @@ static bool voters_lost_data(
 	/* A disconnected standby leaves /sync anyway, except in strict mode with none active. */
 	for (int i = 0; s->set->sync_strict && qset_empty(&st->active) && i < (int)st->name_count;
 		i++) {
-		if (is_being_cloned(s, st->names[i]))
+		if (is_being_cloned(s, st->names[i]) || cluster_is_leaving(s->c, st->names[i]))
 			qset_del(out_kept, i);
 	}
 	if (qset_equal(out_kept, &st->voters))
@@ -265,6 +267,23 @@ static struct quorum_state quorum_of(const struct step *s, const struct sync_sta
 		.wanted = s->set->sync_node_count > 1 ? s->set->sync_node_count : 1 };
 }
 
+/* Whether the step would remove a leaving standby from /sync before another is known to have caught
+ * up. No standby could then win a leader race, while with the leaving one's vote they can (X230).
+ */
+static bool leaving_vote_is_needed(
+	const struct step *s, const struct sync_state *st, const struct quorum_step *step)
+{
+	if (step->kind != QUORUM_STEP_QUORUM || qset_empty(&step->set) ||
+		step->num < qset_count(&step->set))
+		return false;
+	for (int i = 0; i < (int)st->name_count; i++) {
+		if (qset_has(&st->voters, i) && !qset_has(&step->set, i) &&
+			cluster_is_leaving(s->c, st->names[i]))
+			return true;
+	}
+	return false;
+}
+
 static enum pass quorum_pass(struct step *s, const struct sync_state *st)
 {
 	struct qset none = { { 0 } };
@@ -288,6 +307,10 @@ static enum pass quorum_pass(struct step *s, const struct sync_state *st)
 		return PASS_DONE;
 	}
 	const struct quorum_step *step = &steps.step[0];
+	if (st->leader == st->me && leaving_vote_is_needed(s, st, step)) {
+		plan_wake(s, s->v->now_ms + SSN_LOOK_MS);
+		return PASS_DONE;
+	}
 	char text[200];
 	print_set(st, &step->set, text, sizeof(text));
 	switch (step->kind) {
@@ -303,13 +326,22 @@ static enum pass quorum_pass(struct step *s, const struct sync_state *st)
 	return PASS_DONE;
 }
 
-/* Turns synchronous replication off. Requests the deletion of /sync first, because that key should
- * not name standbys that commits no longer wait for. Then resets synchronous_standby_names, without
- * waiting for the response of the DCS. */
+/* Turns synchronous replication off. /sync must not name standbys that commits no longer wait for,
+ * because the mode may be turned on again. So a primary resets synchronous_standby_names only when
+ * the DCS shows that the key is gone. A promotion does not wait for that. */
 static void sync_off(struct step *s)
 {
-	if (s->c->sync_leader[0] != '\0') {
+	bool was_deleting = s->m->sync.deleting;
+	s->m->sync.deleting = s->c->sync_leader[0] != '\0';
+	if (s->m->sync.deleting) {
 		plan_add(s, HA_DELETE_SYNC)->cas.version = s->c->sync_version;
+		plan_note(s, HA_LOG_INFO,
+			"disabling synchronous replication: waiting for the DCS to delete /sync");
+		if (!was_deleting)
+			plan_wake(s, s->v->now_ms + SSN_LOOK_MS);
+		if (s->primary)
+			return;
+	} else if (was_deleting) {
 		plan_note(s, HA_LOG_INFO, "Disabled synchronous replication");
 	}
 	/* Forget the last seen synchronous_standby_names. Otherwise sync_start_strict() would

@@ -218,7 +218,7 @@ static void warn_of_commit_level(struct step *s)
 static bool may_be_sync(const struct step *s, const struct member *m)
 {
 	return m != NULL && str_eq(m->state, "running") && !m->tags.nosync &&
-	       !str_eq_nocase(m->name, s->v->name);
+	       !str_eq_nocase(m->name, s->v->name) && !must_leave_sync(s, m);
 }
 
 static bool streams_from_me(const struct step *s, const struct member *m)

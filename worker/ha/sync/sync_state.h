@@ -30,3 +30,6 @@ bool sync_state_read(struct step *s, struct sync_state *out);
 /* Whether a healthy standby is likely to connect to this new leader within moments (X97). */
 bool sync_expects_standby(const struct step *s);
 bool sync_awaits_first_standby(const struct step *s, const struct sync_state *st);
+
+/* leaving_standby.c */
+bool must_leave_sync(const struct step *s, const struct member *leaving);

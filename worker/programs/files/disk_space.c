@@ -16,6 +16,7 @@
 #define NAME_LEN	    24
 #define PAGE_ADDRESS_OFFSET 8	  /* of xlp_pageaddr in a WAL page header */
 #define STATUS_FILES_MAX    65536 /* that are looked at in archive_status */
+#define TEMPORARY_FILES_MAX 4096  /* that are added up; each can hold 1 GB */
 
 struct segments {
 	int dir;
@@ -124,4 +125,36 @@ enum err_code disk_space_measure(const struct fs *fs, struct pg_space *out, stru
 		.same_volume = data_st.st_dev == wal_st.st_dev };
 	measure_segments(wal, out);
 	return ERR_OK;
+}
+
+/* *left: how many more entries may be read. Closes dir, which may be NULL. */
+static int64_t bytes_of_files(DIR *dir, unsigned *left)
+{
+	int64_t bytes = 0;
+	struct stat st;
+	for (struct dirent *e; dir != NULL && *left > 0 && (e = readdir(dir)) != NULL; --*left) {
+		if (fstatat(dirfd(dir), e->d_name, &st, AT_SYMLINK_NOFOLLOW) == 0 &&
+			S_ISREG(st.st_mode))
+			bytes += (int64_t)st.st_blocks * 512;
+	}
+	if (dir != NULL)
+		closedir(dir);
+	return bytes;
+}
+
+/* The files that the processes of a parallel query share are in a directory of their own. */
+int64_t disk_space_temporary(const struct fs *fs)
+{
+	unsigned left = TEMPORARY_FILES_MAX;
+	AUTO_FD data = open(fs->data_dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	DIR *dir = data >= 0 ? open_dir(data, "base/pgsql_tmp") : NULL;
+	if (dir == NULL)
+		return 0;
+	int64_t bytes = bytes_of_files(open_dir(dirfd(dir), "."), &left);
+	for (struct dirent *e; left > 0 && (e = readdir(dir)) != NULL;) {
+		if (str_ends(e->d_name, "fileset"))
+			bytes += bytes_of_files(open_dir(dirfd(dir), e->d_name), &left);
+	}
+	closedir(dir);
+	return bytes;
 }

@@ -55,12 +55,13 @@ static enum err_code op_probe(
 static enum err_code op_space(
 	struct ops *o, const struct args *a, struct ops_answer *out, struct err *err)
 {
-	(void)a;
 	struct pg_space space;
-	enum err_code rc = disk_space_measure(&o->fs, &space, err);
-	if (rc == ERR_OK)
-		buf_add(&out->data, &space, sizeof(space));
-	return rc;
+	if (disk_space_measure(&o->fs, &space, err) != ERR_OK)
+		return err->code;
+	buf_add(&out->data, &space, sizeof(space));
+	if (a->req->arg == 1)
+		buf_add(&out->data, &(int64_t){ disk_space_temporary(&o->fs) }, sizeof(int64_t));
+	return ERR_OK;
 }
 
 static enum err_code op_check_data_dir(

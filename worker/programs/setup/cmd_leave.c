@@ -9,6 +9,7 @@
 #include "common/core/wait.h"
 #include "common/ext/b64.h"
 #include "common/ext/json.h"
+#include "worker/programs/etcd/managed/departure.h"
 #include "worker/programs/etcd/managed/managed.h"
 #include "worker/programs/etcd/managed/node_lock.h"
 #include "worker/programs/etcd/managed/private_files.h"
@@ -18,19 +19,18 @@
 
 #define WAIT_MS	 120000
 #define POLL_MS	 300
+#define TELL_MS	 3000  /* a shorter wait for the leader is usual */
 #define DOWN_MS	 15000 /* longer than the restart of etcd that each node makes */
 #define LEFT_MAX 32    /* removed nodes that the registry remembers */
 
 /* ---- refusals ---- */
 
-static enum err_code check_not_leader(
+static enum err_code check_not_needed(
 	struct setup *s, const char *base, const char *name, struct err *err)
 {
-	json_auto_t *own = b64_json(name), *r = NULL;
+	struct cluster *c;
 	for (struct wait w = wait_begin(DCS_PATIENCE_MS, POLL_MS);
-		(r = ask_etcd(&s->node, base, "/kv/range",
-			 json_pack("{s:o}", "key", b64_json(s->node.leader_key)), REGISTRY_CALL_MS,
-			 NULL, 0)) == NULL;) {
+		(c = node_read_cluster(&s->node, base)) == NULL;) {
 		if (!wait_more(&w))
 			return err_set(err, ERR_TIMEOUT, 0,
 				"the DCS does not say whether %s is the leader, and nothing was "
@@ -38,10 +38,18 @@ static enum err_code check_not_leader(
 				name);
 		alive_say(ALIVE_S);
 	}
-	if (json_equal(json_object_get(json_array_get(json_object_get(r, "kvs"), 0), "value"), own))
+	enum leaving_need need = leaving_need(c, name);
+	bool has_leader = !cluster_unlocked(c);
+	cluster_free(c);
+	if (need == NEED_LEADS)
 		return err_set(err, ERR_STATE, 0,
 			"%s is the leader: run pgregentctl switchover first, or wait for the "
 			"failover",
+			name);
+	if (need == NEED_HAS_COMMITS && !has_leader)
+		return err_set(err, ERR_STATE, 0,
+			"the cluster has no leader, and %s may be the only node that has the last "
+			"commits: wait for the failover, or run pgregentctl failover first",
 			name);
 	return ERR_OK;
 }
@@ -93,7 +101,7 @@ static enum err_code check_leave(
 	if (json_path_int(node, "postgres") != 0 && registry_data_nodes(e->doc) == 1)
 		return err_set(
 			err, ERR_STATE, 0, "%s is the only node with data, and cannot leave", name);
-	if (check_not_leader(s, e->base, name, err) != ERR_OK)
+	if (check_not_needed(s, e->base, name, err) != ERR_OK)
 		return err->code;
 	const char *down = needs_first(s, e->doc, name);
 	if (down != NULL)
@@ -261,6 +269,44 @@ static void delete_member_key(struct setup *s, const char *base, const char *nam
 		name);
 }
 
+/* The agents end the node's access only when the cluster can do without it (departure.h). */
+static enum err_code await_release(
+	struct setup *s, const char *name, struct entry *e, struct err *err)
+{
+	static const char *const reasons[] = {
+		[NEED_LEADS] =
+			"it has become the leader, and switches over when a replica is ready",
+		[NEED_HAS_COMMITS] =
+			"it may have the last commits, and no member has taken over yet",
+		[NEED_SYNCHRONOUS] = "it is a synchronous standby, and no other is ready yet",
+		[NEED_MAY_TAKE_OVER] = "the cluster has no leader",
+	};
+	enum leaving_need need = NEED_SYNCHRONOUS, told = NEED_NONE;
+	int64_t tell_ms = clock_boot_ms() + TELL_MS;
+	for (struct wait w = wait_begin(WAIT_MS, POLL_MS); registry_rotating(e->doc);) {
+		struct cluster *c = node_read_cluster(&s->node, e->base);
+		need = c != NULL ? departure_need(c, name) : need;
+		cluster_free(c);
+		if (need == NEED_NONE)
+			break;
+		if (need != told && clock_boot_ms() >= tell_ms) {
+			printf("%s keeps running for now: %s.\n", name, reasons[need]);
+			fflush(stdout);
+			told = need;
+		}
+		if (!wait_more(&w))
+			return err_set(err, ERR_TIMEOUT, 0,
+				"%s is removed, but keeps its access after %d s: %s. Keep it "
+				"running, "
+				"see pgregentctl why, and repeat this command",
+				name, WAIT_MS / 1000, reasons[need]);
+		if (registry_change(&s->node, s->registry, DCS_PATIENCE_MS, NULL, NULL, e, err) !=
+			ERR_OK)
+			return err->code;
+	}
+	return ERR_OK;
+}
+
 static enum err_code await_rotation(
 	struct setup *s, const char *name, struct entry *e, struct err *err)
 {
@@ -303,8 +349,8 @@ static enum err_code leave_here(struct setup *s, const char *name, struct err *e
 		if (!wait_more(&w))
 			return err_set(err, ERR_TIMEOUT, 0,
 				"the other nodes have not removed this node's etcd member after %d "
-				"s: "
-				"keep the agent running, and see pgregent nodes",
+				"s, because the cluster still needs it or a node is down: "
+				"keep the agent running, and see pgregentctl why",
 				WAIT_MS / 1000);
 	}
 	become_user(s);
@@ -392,6 +438,8 @@ enum err_code command_leave(struct setup *s, struct err *err)
 		return err->code;
 	enum err_code rc = registry_change(
 		&s->node, s->registry, DCS_PATIENCE_MS, remove_node, (void *)name, &e, err);
+	if (rc == ERR_OK && !str_eq(name, own))
+		rc = await_release(s, name, &e, err);
 	/* This node loses its access to the DCS. Its hold ends with its member key. */
 	if (rc == ERR_OK && str_eq(name, own))
 		return leave_here(s, name, err);

@@ -49,8 +49,12 @@ static void on_answer(struct host *h, const struct host_reply *r, void *arg)
 	(void)h;
 	srv->disk.asked = false;
 	memset(&srv->disk.space, 0, sizeof(srv->disk.space));
-	if (r->code == ANSWER_OK && r->data_len == sizeof(srv->disk.space))
+	srv->disk.temporary_bytes = 0;
+	if (r->code == ANSWER_OK && r->data_len >= sizeof(srv->disk.space))
 		memcpy(&srv->disk.space, r->data, sizeof(srv->disk.space));
+	if (r->code == ANSWER_OK && r->data_len == sizeof(srv->disk.space) + sizeof(int64_t))
+		memcpy(&srv->disk.temporary_bytes, (const char *)r->data + sizeof(srv->disk.space),
+			sizeof(int64_t));
 	follow_closely(srv);
 }
 
@@ -59,7 +63,7 @@ void disk_watch_ask(struct server *srv)
 	if (srv->disk.asked)
 		return;
 	srv->disk.asked = true;
-	host_files(&srv->host, FILES_SPACE, 0, 0, 0, 0, NULL, 0, ANSWER_MS, on_answer, srv);
+	host_files(&srv->host, FILES_SPACE, 0, 0, 0, 1, NULL, 0, ANSWER_MS, on_answer, srv);
 }
 
 void disk_watch_files_new(struct server *srv)

@@ -7,6 +7,7 @@
 #include "common/core/str.h"
 #include "common/ext/b64.h"
 #include "common/ext/json.h"
+#include "worker/programs/etcd/managed/departure.h"
 #include "worker/programs/etcd/managed/managed.h"
 
 #define PLACES_MAX     (2 * REGISTRY_NODES_MAX)
@@ -144,7 +145,9 @@ static void execute(struct node *n, const char *base, enum vote_action action, c
 	managed_hurry(n);
 }
 
-static void change_members(struct node *n, const struct entry *registry, const json_t *members)
+/* needed: the removed nodes that keep their etcd member for now, by address. */
+static void change_members(
+	struct node *n, const struct entry *registry, const json_t *members, const json_t *needed)
 {
 	struct managed *m = n->managed;
 	struct vote_node nodes[PLACES_MAX] = { 0 };
@@ -159,7 +162,7 @@ static void change_members(struct node *n, const struct entry *registry, const j
 						       : is_learner(member) ? ROLE_LEARNER
 									    : ROLE_VOTER,
 			.state = states[i],
-			.registered = name != NULL,
+			.registered = name != NULL || json_object_get(needed, places[i]) != NULL,
 			.self = str_eq(places[i], n->set.self.text),
 			.rank = m->voters == 2 && name != NULL ? rank_of(n, registry, name) : 0 };
 		nodes[i].settled = has_settled(m, i, places[i], &nodes[i]);
@@ -200,7 +203,7 @@ void coordinator_step(struct node *n, struct entry *registry, const json_t *memb
 {
 	struct managed *m = n->managed;
 	struct member_state state;
-	bool settled = coordinator_is_settled(registry->doc, members), gone = false;
+	bool settled = coordinator_is_settled(registry->doc, members);
 	bool quorum_due = m->voters >= QUORUM_MEMBERS &&
 			  registry_data_nodes(registry->doc) >= QUORUM_MEMBERS &&
 			  !json_is_true(json_object_get(registry->doc, "quorum_commit"));
@@ -209,8 +212,12 @@ void coordinator_step(struct node *n, struct entry *registry, const json_t *memb
 	if (!registry->own || (settled && !quorum_due && !registry_rotating(registry->doc)) ||
 		!member_state(n, registry->base, &state) || !str_eq(state.id, state.leader))
 		return;
+	json_auto_t *needed = departure_step(n, registry, members);
+	if (needed == NULL)
+		return;
 	if (!settled)
-		change_members(n, registry, members);
+		change_members(n, registry, members, needed);
+	bool gone = json_object_size(needed) > 0;
 	for (size_t i = 0; i < json_array_size(members); i++)
 		gone |= registry_find(registry->doc, "nodes", "raft",
 				member_place(json_array_get(members, i))) == NULL;

@@ -12,6 +12,7 @@
 #include "common/dcs/operation_key.h"
 #include "common/ext/b64.h"
 #include "common/ext/json.h"
+#include "common/model/cluster.h"
 
 #define KEY_MAX	    (4 * LIMIT_NAME)
 #define PATIENCE_MS 12000 /* the request of a join may take 45 s in all */
@@ -33,8 +34,7 @@ static char *decoded(const json_t *kv, const char *field, size_t *out_len)
 	return b64_decode(json_path_or_empty(kv, field), out_len);
 }
 
-/* NULL: the DCS has not responded. */
-static struct cluster *read_cluster(struct node *n, const char *base)
+struct cluster *node_read_cluster(struct node *n, const char *base)
 {
 	char end[KEY_MAX];
 	snprintf(end, sizeof(end), "%s\x7f", n->prefix);
@@ -106,7 +106,7 @@ enum err_code node_lock_ask(struct node *n, const struct entry *registry,
 {
 	struct lock_holder h = holder_of(command, name);
 	for (struct wait w = wait_begin(PATIENCE_MS, RETRY_MS);;) {
-		struct cluster *c = read_cluster(n, registry->base);
+		struct cluster *c = node_read_cluster(n, registry->base);
 		enum err_code rc =
 			c != NULL
 				? judge(c, (struct intent){ command, name, NULL }, out_warnings,
@@ -134,9 +134,22 @@ void node_lock_release(struct node *n, const struct entry *registry, enum cluste
 	struct err err = ERR_INIT;
 	bool again = true;
 	for (unsigned tries = 0; again && tries < OPERATION_HOLDERS_MAX; tries++) {
-		struct cluster *c = read_cluster(n, registry->base);
+		struct cluster *c = node_read_cluster(n, registry->base);
 		again = c != NULL && operation_lock_drop(&c->operation, &h) &&
 			write_lock(n, registry->base, &c->operation, &err) == ERR_CONFLICT;
 		cluster_free(c);
 	}
+}
+
+void node_lock_keep_leave(struct node *n, const char *base, struct cluster *c, const char *name)
+{
+	struct lock_holder h = holder_of(CMD_LEAVE, name);
+	struct err err = ERR_INIT;
+	const struct lock_holder *held = operation_lock_find(&c->operation, &h);
+	int64_t now_ms = clock_wall_us() / 1000;
+	if (held != NULL && llabs(now_ms - held->renewed_wall_ms) < OPERATION_LEASE_MS / 3)
+		return;
+	if (operation_lock_put(&c->operation, &h, now_ms) &&
+		write_lock(n, base, &c->operation, &err) != ERR_OK)
+		log_debug("could not renew the lock for the leave of %s: %s", name, err.text);
 }

@@ -15,3 +15,7 @@ MUST_USE enum err_code node_lock_ask(struct node *n, const struct entry *registr
 /* If this fails, the lease ends the hold. */
 void node_lock_release(struct node *n, const struct entry *registry, enum cluster_command command,
 	const char *name);
+/* The cluster's keys, for cluster_free(). NULL: the DCS has not responded. */
+struct cluster *node_read_cluster(struct node *n, const char *base);
+/* Takes or renews the lock for the leave of `name`, if that is due. c was just read. */
+void node_lock_keep_leave(struct node *n, const char *base, struct cluster *c, const char *name);

@@ -24,7 +24,7 @@ static struct tally count_nodes(const struct vote_node *nodes, unsigned count)
 		if (v->self)
 			t.self = i;
 		else if (!v->registered && v->role != ROLE_NONE)
-			t.gone = i;
+			t.gone = t.gone != NONE && nodes[t.gone].state != STATE_RUNS ? t.gone : i;
 		else if (v->registered && v->role == ROLE_LEARNER)
 			t.learner = i;
 		else if (v->registered && v->role == ROLE_NONE && v->state == STATE_WAITS &&
@@ -41,6 +41,13 @@ static struct vote_plan plan(enum vote_action action, unsigned node)
 	return (struct vote_plan){ node != NONE ? action : VOTE_NOTHING, node != NONE ? node : 0 };
 }
 
+/* etcd makes this check too, but notices a lost machine only after some seconds. */
+static bool majority_needs(const struct tally *t, const struct vote_node *v)
+{
+	return v->role == ROLE_VOTER && v->state == STATE_RUNS &&
+	       2 * (t->voters_running - 1) <= t->voters - 1;
+}
+
 struct vote_plan votes_decide(const struct vote_node *nodes, unsigned count, bool two_overdue)
 {
 	struct tally t = count_nodes(nodes, count);
@@ -49,7 +56,8 @@ struct vote_plan votes_decide(const struct vote_node *nodes, unsigned count, boo
 	if (t.self == NONE)
 		return plan(VOTE_NOTHING, NONE);
 	if (t.gone != NONE)
-		return plan(VOTE_REMOVE, t.gone);
+		return plan(
+			majority_needs(&t, &nodes[t.gone]) ? VOTE_NOTHING : VOTE_REMOVE, t.gone);
 	/* The next etcd leader removes this node. */
 	if (!nodes[t.self].registered && t.other_voter != NONE)
 		return plan(VOTE_TRANSFER, t.other_voter);
