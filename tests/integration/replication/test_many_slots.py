@@ -121,7 +121,7 @@ def test_many_logical_slots_survive_a_switchover_and_lost_ones_stay_lost(cluster
     def copied():
         return list(c.store.json("members/n1").get("slot_copies", {}).values()) == ["ready"] * count
     wait_until(copied, BOUND, "n1 has a usable copy of each slot", 1)
-    assert n1.proc.text().count("Copying logical slots from the primary") <= 3, "each copy restarts n1"
+    assert 1 <= len(re.findall("task copy.* begins", n1.proc.text())) <= 3, "each copy restarts n1"
     assert len(json.dumps(c.store.json("status")["logical_slots"])) < 200, "healthy slots share one record"
 
     # A paused replay keeps n1 from restarting to copy the new slot.
