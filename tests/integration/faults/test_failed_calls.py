@@ -60,7 +60,7 @@ class Rig:
     def wait_rejoined(self, m):
         def rejoined():
             log = m.round_log()
-            decided = "rewind is not needed" in log or "pg_rewind succeeded" in log
+            decided = re.search(r"rewind is not needed|job ended name=pg_rewind .* status=0", log)
             return REMOVAL.search(log) or (decided and m.streams_from_somebody() and self.has_all_rows(m))
         wait_until(rejoined, BOUND, m.name + " has rejoined", every=0.2)
 
