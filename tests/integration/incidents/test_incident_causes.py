@@ -36,6 +36,8 @@ def test_a_timeout_without_a_unit_and_a_damaged_page(make):
 def test_files_of_pg_wal_that_were_removed_by_hand(make):
     c, op = start(make, 2)
     n0, n1 = c.members
+    # A receiver that tries ten times a second is often seen streaming.
+    n0.sql("ALTER SYSTEM SET wal_retrieve_retry_interval = '5s'")
     assert "Successfully" in op.ok("switchover", "--candidate", "n1", "--force")
     n1.sql("CREATE TABLE t (n int); SELECT pg_switch_wal(); INSERT INTO t VALUES (0)", 30)
     wait_until(lambda: n0.try_sql("SELECT count(*) FROM t") == [(1,)], BOUND, "n0 is on the new timeline")
@@ -46,7 +48,7 @@ def test_files_of_pg_wal_that_were_removed_by_hand(make):
         n1.sql("INSERT INTO t VALUES (2)")
         for name in (segment, "00000002.history"):
             os.unlink("%s/data/pg_wal/%s" % (n1.dir, name))
-    op.finds("wal_removed", n0, segment, "reinit")
+    op.finds("not_streaming", n0, 'could not open file "pg_wal/00000002.history"', "pgregentctl reinit it n0")
 
 
 def test_the_upstreams_error_about_the_slot_is_quoted(make):

@@ -49,7 +49,7 @@ void seq_identify_step(struct co *co)
 	struct seq_identify *s = (struct seq_identify *)co;
 	char sql[64];
 	CO_BEGIN(co);
-	s->refused = s->lacks_history = false;
+	s->refused = false;
 	buf_done(&s->history);
 	s->history = (struct buf)BUF_INIT(LIMIT_HISTORY_TEXT);
 	if (!identify_configure(s->p, s->conn, s->member))
@@ -68,7 +68,6 @@ void seq_identify_step(struct co *co)
 	snprintf(sql, sizeof(sql), "TIMELINE_HISTORY %lld", (long long)s->timeline);
 	co_sql(co, s->conn, sql, NULL, 0, SQL_MS);
 	CO_WAIT(co);
-	s->lacks_history = !co->ok && str_eq(co->sqlstate, "58P01");
 	if (!co->ok || PQntuples(co->res) != 1 || PQnfields(co->res) < 2)
 		CO_RETURN(co, false, "TIMELINE_HISTORY: %s", co->note);
 	buf_adds(&s->history, PQgetvalue(co->res, 0, 1));

@@ -211,11 +211,7 @@ void seq_wal_supply_step(struct co *co)
 		say(s->out->detail, s->upstream.name,
 			"refuses the replication connection: ", co->note);
 	}
-	/* Whoever has emptied the upstream's pg_wal has removed its history file too. That file is
-	 * not needed on the upstream's own timeline. */
-	bool needs_no_history = s->identify.lacks_history &&
-				s->identify.timeline == s->replay_timeline && s->replay_lsn != 0;
-	if ((!co->ok && !needs_no_history) || co->cancelled)
+	if (!co->ok || co->cancelled)
 		CO_RETURN(co, false, "%s", co->note);
 	if (!same_cluster(s) ||
 		!identify_has_wal(&s->identify,
