@@ -479,6 +479,10 @@ static void decode_member_checks(struct member *m, const json_t *v)
 		     : str_eq(checks, "failed") ? SERVICE_FAILED
 						: SERVICE_UNREPORTED;
 	m->collation_differs = json_is_true(json_object_get(v, "collation_differs"));
+	m->stray =
+		(struct stray_timeline){ .timeline = json_path_int(v, "promoted_by_hand.timeline"),
+			.parent = json_path_int(v, "promoted_by_hand.parent"),
+			.lsn = (uint64_t)json_path_int(v, "promoted_by_hand.lsn") };
 	str_copy_or_empty(m->cannot_reach, sizeof(m->cannot_reach), leader);
 }
 

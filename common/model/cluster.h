@@ -25,6 +25,13 @@ struct tags {
 
 #define CAUSE_BYTES   128
 #define REFUSAL_BYTES 400
+/* A timeline that began with a promotion by hand, and where it left the cluster's (X255). */
+struct stray_timeline {
+	int64_t timeline; /* 0 = none */
+	int64_t parent;
+	uint64_t lsn; /* 0 = not known yet */
+};
+
 struct member {
 	char name[LIMIT_NAME];
 	char conn_url[LIMIT_URL], api_url[LIMIT_URL]; /* "" = none */
@@ -54,6 +61,7 @@ struct member {
 	 * request in /failover, and can write to the DCS (X50). */
 	bool reports_switchover, switchover_seen;
 	enum service_report service;
+	struct stray_timeline stray;
 	bool collation_differs;	       /* it sorts text differently from the leader (X240) */
 	char cannot_reach[LIMIT_NAME]; /* the leader whose address takes no connection from it */
 	bool slots_reported;	       /* logical_slots or slot_copies is there */

@@ -426,6 +426,12 @@ struct ha_follow_memory {
 	bool upstream_left;
 };
 
+/* A promotion by hand that this worker has seen (X255). */
+struct ha_stray_memory {
+	uint64_t standby_generation; /* the last postmaster that was a standby without the key */
+	struct stray_timeline seen;
+};
+
 struct ha_memory {
 	int64_t started_ms;  /* time of this worker's first HA cycle */
 	int64_t ttl_most_ms; /* the longest ttl that this worker has seen */
@@ -447,6 +453,7 @@ struct ha_memory {
 	struct ha_sync_memory sync;		    /* of sync */
 	struct ha_failsafe_memory failsafe;	    /* of failsafe */
 	struct ha_poll_memory poll;		    /* of eligibility */
+	struct ha_stray_memory stray;		    /* of eligibility */
 	struct ha_switchover_memory switchover;	    /* of switchover */
 	struct ha_space_memory space;		    /* of space */
 	struct ha_bootstrap_memory bootstrap;	    /* of bootstrap */

@@ -241,6 +241,7 @@ void ha_step(const struct ha_view *view, struct ha_memory *memory, const struct 
 	remember_position(&s);
 	divergence_remember(&s);
 	last_leader_remember(&s);
+	stray_timeline_remember(&s);
 	task_ended(&s);
 	s.history_is_older = history_predates_data(view->c, memory);
 	pause_changed(&s);

@@ -461,6 +461,12 @@ static void add_candidacy(const struct publish *pb, json_t *o)
 			     collation == COLLATION_FITS));
 	if (collation == COLLATION_DIFFERS)
 		json_object_set_new(o, "collation_differs", json_true());
+	const struct stray_timeline *stray = &pb->g->mem->stray.seen;
+	if (stray->lsn != 0)
+		json_object_set_new(o, "promoted_by_hand",
+			json_pack("{s:I,s:I,s:I}", "timeline", (json_int_t)stray->timeline,
+				"parent", (json_int_t)stray->parent, "lsn",
+				(json_int_t)stray->lsn));
 }
 
 void publish_member(struct publish *pb)

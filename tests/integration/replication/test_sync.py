@@ -188,6 +188,24 @@ def test_quorum_failover_loses_no_acknowledged_commit(make, count):
     assert probe.missing_on(c.leader()) == []
 
 
+@pytest.mark.parametrize("promoted", ["lagging", "current"])
+def test_a_promotion_by_hand_after_the_leader_is_lost_keeps_acknowledged_commits(make, promoted):
+    c = make(synchronous_mode="quorum", ttl=20)
+    n0, current, lagging = c.members
+    wait_promise(c, ["n1", "n2"], 1)
+    wait_names(n0, "ANY 1 (n1,n2)")
+    ((sender,),) = n0.sql("SELECT pid FROM pg_stat_replication WHERE application_name = 'n2'")
+    freeze(sender)
+    n0.sql("INSERT INTO probe VALUES (1, 'n0')")
+    n0.kill_all()
+    by_hand = lagging if promoted == "lagging" else current
+    by_hand.sql("SELECT pg_promote(false)")
+    wait_until(lambda: c.store.json("members/" + by_hand.name).get("promoted_by_hand"), 30, "the agent has seen the promotion")
+    wait_until(lambda: c.store.json("sync")["leader"] != "n0", 60, "a new leader")
+    assert c.wait_leader(30, but=n0) is current
+    assert current.sql("SELECT v FROM probe") == [(1,)]
+
+
 def test_a_standby_that_refuses_its_files_gives_way(make):
     """A mistake in a file of PostgreSQL, made since its start: whom commits have to wait for never comes into force there."""
     c = make(synchronous_mode="quorum", member=lambda c, name: Member(c, name, {"failover_priority": 2 if name == "n1" else 1}))

@@ -719,6 +719,59 @@ static void test_race(void **state)
 	assert_false(wins(f));
 }
 
+/* X255: this member, a, left timeline 1 at LSN 900, and has written up to 1000 since. */
+static void test_own_unrecorded_timeline(void **state)
+{
+	(void)state;
+	static struct history_row own[] = { { .timeline = 1, .lsn = 900 } };
+	static const struct {
+		uint64_t peer_lsn;
+		int64_t reserved;
+		bool wins;
+	} rows[] = { { 900, 0, true }, { 950, 0, false }, { 950, 2, true } };
+	for (unsigned i = 0; i < ARRAY_LEN(rows); i++) {
+		struct fx *f = racer(SYNC_QUORUM, "b", 1, "a", "c");
+		f->sql.timeline = f->v.local_history_tli = 2;
+		f->v.local_history = own;
+		f->v.local_history_count = 1;
+		f->c.status_timeline = rows[i].reserved;
+		fx_peer(f, "c", rows[i].peer_lsn);
+		assert_int_equal(wins(f), rows[i].wins);
+	}
+}
+
+/* X255: c is on timeline 2 at LSN 2000, and this member on timeline 1 at LSN 1000. */
+static void test_peer_promoted_by_hand(void **state)
+{
+	(void)state;
+	static const struct {
+		struct stray_timeline reported;
+		int64_t reserved;
+		bool wins;
+	} rows[] = { { { 2, 1, 900 }, 0, true }, { { 2, 1, 1000 }, 0, false }, { { 0 }, 0, false },
+		{ { 2, 1, 900 }, 2, false }, { { 3, 1, 900 }, 0, false } };
+	for (unsigned i = 0; i < ARRAY_LEN(rows); i++) {
+		struct fx *f = racer(SYNC_QUORUM, "b", 1, "a", "c");
+		fx_member(f, 2, "c", "replica");
+		f->members[2].stray = rows[i].reported;
+		f->c.status_timeline = rows[i].reserved;
+		fx_peer(f, "c", 2000);
+		f->peers[0].timeline = 2;
+		assert_int_equal(wins(f), rows[i].wins);
+	}
+}
+
+/* X255: the key is free when the worker finds that its standby has become a primary. */
+static void test_own_promotion_by_hand(void **state)
+{
+	(void)state;
+	struct fx *f = racer(SYNC_QUORUM, "b", 1, "a", "c");
+	fx_run(f);
+	fx_pg(f, 'P');
+	f->sql.timeline = 2;
+	assert_false(wins(f));
+}
+
 static void test_effective_tags(void **state)
 {
 	(void)state;
@@ -849,6 +902,9 @@ int main(void)
 		cmocka_unit_test(test_prepromote),
 		cmocka_unit_test(test_prepromote_refused),
 		cmocka_unit_test(test_race),
+		cmocka_unit_test(test_own_unrecorded_timeline),
+		cmocka_unit_test(test_peer_promoted_by_hand),
+		cmocka_unit_test(test_own_promotion_by_hand),
 		cmocka_unit_test(test_effective_tags),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -16,6 +16,12 @@ static enum may primary_may(struct step *s)
 		return !s->c->init_present || str_eq(s->c->init, s->v->system_id) ? MAY_YES
 										  : MAY_NO;
 	int64_t tli = my_timeline(s);
+	if (stray_timeline_is_certain(s)) {
+		plan_note(s, HA_LOG_WARNING,
+			"not taking the leader key: this server was promoted by hand, and may lack "
+			"acknowledged commits rule=X255");
+		return MAY_NO;
+	}
 	if (tli < cluster_timeline(s->c)) {
 		plan_note(s, HA_LOG_WARNING,
 			"My timeline %d is behind last known cluster timeline %d", (int)tli,

@@ -29,6 +29,14 @@ bool race_lagging(const struct step *s, uint64_t position);
 unsigned race_own_obstacles(const struct step *s); /* a set of enum lead_obstacle */
 bool race_own_data_allows(struct step *s, bool with_lag);
 
+/* stray_timeline.c. All of these apply only with synchronous replication. */
+bool stray_timeline_is_possible(
+	const struct step *s); /* no leader has recorded this member's timeline */
+bool stray_timeline_is_certain(const struct step *s); /* and this member has seen the promotion */
+void stray_timeline_remember(struct step *s);
+/* The peer as it was at its promotion by hand, if this member has more WAL. Otherwise unchanged. */
+struct ha_peer stray_timeline_undone(const struct step *s, const struct ha_peer *p);
+
 /* peers.c */
 unsigned race_peer_obstacles(const struct step *s, const struct ha_peer *p);
 bool race_peer_barred(const struct step *s, const struct ha_peer *p);

@@ -110,7 +110,15 @@ static uint64_t left_by_my_branch(const struct step *s, int64_t timeline)
 static bool peer_waits_for_my_timeline(const struct step *s, const struct ha_peer *p)
 {
 	uint64_t end = left_by_my_branch(s, p->timeline);
-	return s->quorum_active && end != 0 && p->position > end;
+	return s->quorum_active && end != 0 && p->position > end && !stray_timeline_is_possible(s);
+}
+
+/* Whether the peer may have acknowledged commits that this member's timeline lacks, because no
+ * leader is known to have begun that timeline (X255). */
+static bool peer_passed_my_switch_point(const struct step *s, const struct ha_peer *p)
+{
+	return s->quorum_active && stray_timeline_is_possible(s) && p->timeline < my_timeline(s) &&
+	       p->position > left_by_my_branch(s, p->timeline);
 }
 
 /* Whether this member, as the last leader in quorum mode, ignores a peer with WAL past the end of
@@ -141,6 +149,13 @@ static bool peer_ahead(struct step *s, const struct ha_peer *p)
 			(int)p->timeline, p->name, (int)my_timeline(s));
 		return true;
 	}
+	if (peer_passed_my_switch_point(s, p)) {
+		plan_note(s, HA_LOG_WARNING,
+			"%s has WAL that my timeline %d lacks, and no leader has recorded that "
+			"timeline rule=X255",
+			p->name, (int)my_timeline(s));
+		return true;
+	}
 	if (p->position > my_position(s)) {
 		plan_note(
 			s, HA_LOG_INFO, "Wal position of %s is ahead of my wal position", p->name);
@@ -156,7 +171,7 @@ bool race_peers_allow(struct step *s, const char *former)
 	if (s->sync_active)
 		former = s->c->sync_leader;
 	for (unsigned i = 0; i < s->peer_count; i++) {
-		const struct ha_peer *p = &s->v->peers[i];
+		const struct ha_peer peer = stray_timeline_undone(s, &s->v->peers[i]), *p = &peer;
 		if (race_peer_obstacles(s, p) & LEAD_UNABLE)
 			continue;
 		if (!p->in_recovery) {
