@@ -245,6 +245,11 @@ life-regressions: deps-install ## fixed lives that must fail on the release 2c97
 	@$(call run_life,$(CURDIR)/build/released/2c97f47/build/release) --script regressions --must-fail
 	@$(call run_life,$(CURDIR)/build/release) --script regressions
 .PHONY: life life-regressions
+vm-test: deps-install ## one node in QEMU, with systemd and a watchdog device that resets it; as root
+	@tests/deps-install.sh qemu-system-x86 systemd
+	@$(MAKE) --no-print-directory SAN=0 $(if $(PGREGENT_BUILD),,all) $(DEBS)/kernel.ready
+	@PGREGENT_BUILD=$(or $(PGREGENT_BUILD),$(CURDIR)/build/release) tests/vm/run.py $(DEBS)/kernel
+.PHONY: vm-test
 # An hour at ttl 5 with every processor busy: nothing may happen.
 soak: ## an hour at ttl 5 with busy processors
 	@$(MAKE) --no-print-directory SAN=0 all

@@ -55,6 +55,10 @@ $(DEBS)/drivers.ready: tests/fetch/build-clients.sh tests/integration/drivers/Cl
 $(DEBS)/el9.ready: tests/fetch/el9-toolchain.sh
 	@tests/fetch/el9-toolchain.sh $(DEBS)/el9
 	@touch $@
+# The kernel for make vm-test.
+$(DEBS)/kernel.ready: tests/fetch/unpack-kernel.sh tests/vm/modules.txt
+	@tests/fetch/unpack-kernel.sh $(DEBS)/kernel
+	@touch $@
 # Released commits, built as they are: whoever runs one comes from there to this tree.
 RELEASED := ef0ced8 49ce6f8 2c97f47 3bb1fa84
 integration-released: $(RELEASED:%=build/released/%.ready)

@@ -1,0 +1,1 @@
+"""One node in a real virtual machine; run.py has the steps."""
