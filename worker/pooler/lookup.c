@@ -58,13 +58,16 @@ void lookup_enable_role(const struct pooler_settings *set, struct buf *block)
 
 /* Only the role's own sessions see rows: not its members, and not a SECURITY DEFINER function that
  * it owns. The join also keeps PostgreSQL from making the view updatable, which would let
- * pg_write_all_data write to pg_authid. */
+ * pg_write_all_data write to pg_authid. A login that reuses a pooled connection never reaches
+ * PostgreSQL's own test of CONNECT, so the view makes it. */
 static void declare_view(const struct pooler_settings *set, struct buf *block)
 {
 	buf_addf(block,
 		"body text := format('SELECT rolname AS username, CASE WHEN rolvaliduntil < now()"
 		" THEN NULL ELSE rolpassword END AS password FROM pg_authid"
-		" JOIN (SELECT 1) AS own_session ON session_user = %%L WHERE rolcanlogin%s', r); ",
+		" JOIN (SELECT 1) AS own_session ON session_user = %%L WHERE rolcanlogin%s"
+		" AND has_database_privilege(pg_authid.oid, current_database(), ''CONNECT'')', "
+		"r); ",
 		set->allow_superusers ? "" : " AND NOT rolsuper AND NOT rolreplication");
 }
 

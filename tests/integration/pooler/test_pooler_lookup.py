@@ -66,6 +66,8 @@ def test_pooler_runs_no_code_of_an_owner(build, section):
     assert refusal(member.write_port, user="fresh", password="one", dbname="own") is None
     member.sql("ALTER ROLE fresh PASSWORD 'two'")
     assert refusal(member.write_port, user="fresh", password="one") and refusal(member.write_port, user="fresh", password="two") is None
+    member.sql("REVOKE CONNECT ON DATABASE own FROM PUBLIC")
+    assert refusal(member.write_port, user="fresh", password="two", dbname="own")
     for change in ("VALID UNTIL '2001-01-01'", "VALID UNTIL 'infinity' REPLICATION", "NOREPLICATION SUPERUSER", "NOSUPERUSER NOLOGIN"):
         member.sql("ALTER ROLE fresh " + change)
         assert refusal(member.write_port, user="fresh", password="two"), change
