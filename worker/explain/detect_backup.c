@@ -91,7 +91,8 @@ static void detect_foreign_wal(struct conditions *cs, const struct backup *b, bo
 {
 	char name[32];
 	snprintf(name, sizeof(name), "%08X.history", (uint32_t)b->history.local_foreign);
-	if (b->history.local_foreign != 0)
+	/* An unfinished rewind has a condition of its own, with another cure. */
+	if (b->history.local_foreign != 0 && b->srv->files.mark != PG_MARK_REWIND)
 		condition_holds(cs, CONDITION_FOREIGN_TIMELINE, .segment = name,
 			.timeline = b->history.local_foreign);
 	if (!primary || !b->seen.as_primary || !backup_configured(b->srv))

@@ -190,6 +190,30 @@ def test_a_false_segment_is_named_passed_over_and_set_aside(backups):
     assert len(listed["recoverable"]) == 1 and "missing" not in listed and "false_segment" not in listed, listed
 
 
+def test_false_segments_are_still_named_after_a_failover(backups):
+    """They reach past the switch point, as those of a copy of the primary that has archived with pgBackRest alone."""
+    b = backups(postgresql=settings({"archive_timeout": "1h", "wal_keep_size": "256MB"}), **PATIENT).start()
+    n0, n1 = b.c.members
+    b.back_up()
+    wait_archived(b, complete_segment(n0))
+    b.insert(1)
+    b.wait_rows([1])
+    first = n0.sql("SELECT pg_walfile_name(pg_current_wal_lsn())")[0][0]
+    for later in range(4):
+        name = "%s%08X" % (first[:16], int(first[16:], 16) + later)
+        give_to_pg_user(shutil.copy("%s/data/pg_wal/%s" % (n1.dir, first), "%s/%s" % (n1.dir, name)))
+        assert push(n0, "%s/%s" % (n1.dir, name), gated=False).returncode == 0
+    b.insert(2)
+    complete_segment(n0)
+    b.insert(3)
+    b.wait_rows([1, 2, 3])
+    power_off(n0)
+    assert b.c.wait_leader(BOUND, but=n0) is n1
+    n0.start()
+    b.wait_rows([1, 2, 3])
+    assert b.listed().get("false_segment") == first
+
+
 def test_a_foreign_timeline_from_an_own_restore_command_is_named(backups, work):
     archive = work + "/archive"
     os.mkdir(archive)

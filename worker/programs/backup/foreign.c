@@ -165,14 +165,20 @@ static void find_segments(const struct repo *one, const struct lineage *l, struc
 		add_segments(one, l->timeline, current, last + size, out);
 }
 
-/* A false segment stops the archiver, so after a failover it is the last one of its timeline. */
+/* A false segment stops the archiver, so after a failover the false ones are the last of their
+ * timeline. The archive may have more of them than the history, which ends at the switch point. */
 static void find_in_parent(const struct repo *one, const struct lineage *l, struct foreign *out)
 {
-	int64_t parent = l->count > 0 ? l->rows[l->count - 1].timeline : 0;
-	uint64_t last = parent != 0 ? repo_last_segment(one, parent).lsn : 0;
-	if (last != 0 && lineage_has(l, parent, last + one->segment_size) &&
-		differs_from_own(one, l, last))
-		add_segments(one, parent, last, last + one->segment_size, out);
+	if (l->count == 0)
+		return;
+	int64_t parent = l->rows[l->count - 1].timeline;
+	uint64_t size = one->segment_size, last = repo_last_segment(one, parent).lsn;
+	uint64_t end = MIN(last + size, l->rows[l->count - 1].end / size * size), from = end;
+	while (last != 0 && from > size && lineage_has(l, parent, from) &&
+		differs_from_own(one, l, from - size))
+		from -= size;
+	if (from < end)
+		add_segments(one, parent, from, end, out);
 }
 
 struct foreign foreign_find(const struct repo *r, const struct lineage *l)
