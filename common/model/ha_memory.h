@@ -426,10 +426,12 @@ struct ha_follow_memory {
 	bool upstream_left;
 };
 
-/* A promotion by hand that this worker has seen (X255). */
+/* WAL that this member has written without the leader key, as far as this worker has seen (X255).
+ */
 struct ha_stray_memory {
 	uint64_t standby_generation; /* the last postmaster that was a standby without the key */
 	struct stray_timeline seen;
+	bool wrote_on_same_timeline; /* it ran outside of recovery, and has not streamed since */
 };
 
 struct ha_memory {

@@ -772,6 +772,29 @@ static void test_own_promotion_by_hand(void **state)
 	assert_false(wins(f));
 }
 
+/* X255: the agent finds a stopped voter whose pg_control is that of a primary. */
+static void test_single_user_mode_by_hand(void **state)
+{
+	(void)state;
+	for (int cloned = 0; cloned < 2; cloned++) {
+		struct fx *f = racer(SYNC_QUORUM, "b", 1, "a", "c"), *before = fx_new();
+		before->c = f->c;
+		before->set = f->set;
+		before->files.valid = before->files.control.valid = true;
+		before->files.control.state = PG_DB_SHUTDOWNED;
+		before->files.control.checkpoint_tli = 1;
+		before->files.standby_signal = false;
+		before->files.backup_label = cloned;
+		before->sql.valid = false;
+		before->v.proc = PG_PROC_NONE;
+		fx_run(before);
+		f->m.stray = before->m.stray;
+		free(before);
+		fx_peer(f, "c", 1000);
+		assert_int_equal(wins(f), cloned);
+	}
+}
+
 static void test_effective_tags(void **state)
 {
 	(void)state;
@@ -905,6 +928,7 @@ int main(void)
 		cmocka_unit_test(test_own_unrecorded_timeline),
 		cmocka_unit_test(test_peer_promoted_by_hand),
 		cmocka_unit_test(test_own_promotion_by_hand),
+		cmocka_unit_test(test_single_user_mode_by_hand),
 		cmocka_unit_test(test_effective_tags),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -119,6 +119,12 @@ static enum may standby_may(struct step *s)
 		enum may may = manual_race_begin(s);
 		return may == MAY_GO_ON ? MAY_NO : may;
 	}
+	if (s->quorum_active && s->m->stray.wrote_on_same_timeline) {
+		plan_note(s, HA_LOG_WARNING,
+			"not taking part in the leader race: this server has run outside of "
+			"recovery, so its LSN does not show which commits it has rule=X255");
+		return MAY_NO;
+	}
 	if (found & LEAD_NO_WATCHDOG) {
 		plan_note(s, HA_LOG_WARNING, "Watchdog device is not usable");
 		return MAY_NO; /* D8 */

@@ -40,6 +40,24 @@ static void note_switch_point(struct step *s)
 	}
 }
 
+/* Whether this stopped member of the quorum last ran as a primary, on a timeline that another
+ * member began. Somebody has then started it without standby.signal, for example in single-user
+ * mode. Its own WAL continues the leader's timeline, so nothing tells how much of its LSN it has
+ * received. */
+static bool ran_outside_recovery(const struct step *s)
+{
+	const struct cluster *c = s->c;
+	const struct pg_files *f = s->v->files;
+	bool as_primary = f->control.valid && (f->control.state == PG_DB_SHUTDOWNED ||
+						      pg_control_shows_crash(&f->control));
+	bool began_it = c->history_count > 0 &&
+			str_eq(c->history[c->history_count - 1].new_leader, s->v->name);
+	return !s->pg_there && f->valid && as_primary && !f->backup_label && !f->standby_signal &&
+	       !f->recovery_conf && s->quorum_active && history_applies(s) && !began_it &&
+	       f->control.checkpoint_tli == last_recorded(c) &&
+	       !str_eq(c->sync_leader, s->v->name) && cluster_sync_matches(c, s->v->name);
+}
+
 void stray_timeline_remember(struct step *s)
 {
 	const struct pg_sql *sql = s->v->sql;
@@ -55,6 +73,10 @@ void stray_timeline_remember(struct step *s)
 	else if (sql->valid && !sql->in_recovery && m->standby_generation == s->v->generation &&
 		 stray_timeline_is_possible(s))
 		m->seen.timeline = sql->timeline;
+	if (s->has_lock || (sql->valid && sql->receiver_streaming))
+		m->wrote_on_same_timeline = false;
+	else if (ran_outside_recovery(s))
+		m->wrote_on_same_timeline = true;
 	if (stray_timeline_is_certain(s))
 		note_switch_point(s);
 }
