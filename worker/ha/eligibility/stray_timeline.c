@@ -75,7 +75,8 @@ void stray_timeline_remember(struct step *s)
 		m->seen.timeline = sql->timeline;
 	if (s->has_lock || (sql->valid && sql->receiver_streaming))
 		m->wrote_on_same_timeline = false;
-	else if (ran_outside_recovery(s))
+	/* Until its first checkpoint, a promoted server has the old timeline in pg_control. */
+	else if (m->seen.timeline == 0 && ran_outside_recovery(s))
 		m->wrote_on_same_timeline = true;
 	if (stray_timeline_is_certain(s))
 		note_switch_point(s);
