@@ -9,18 +9,18 @@
 #include "common/core/clock.h"
 #include "common/core/str.h"
 #include "common/core/utf8.h"
+#include "common/dcs/decode_parts.h"
 #include "common/dcs/groups.h"
 #include "common/dcs/operation_key.h"
 #include "common/dcs/pg_upgrade_key.h"
 #include "common/dcs/restore_key.h"
-#include "common/ext/b64.h"
 #include "common/ext/json.h"
 #include "common/ext/stop_keys.h"
 #include "common/model/by_name.h"
 #include "common/model/defaults.h"
 #include "common/model/timestamp.h"
 
-static int64_t int_of(const json_t *v)
+int64_t decode_int(const json_t *v)
 {
 	int64_t n = 0;
 	if (json_is_integer(v))
@@ -35,50 +35,10 @@ static int64_t int_of(const json_t *v)
 	return 0;
 }
 
-static uint64_t lsn_of(const json_t *v)
+uint64_t decode_lsn(const json_t *v)
 {
-	int64_t n = int_of(v);
+	int64_t n = decode_int(v);
 	return n > 0 ? (uint64_t)n : 0;
-}
-
-/* The words for "no" first, then what Python takes for true. */
-static bool tag_bool(const json_t *v)
-{
-	if (json_is_string(v)) {
-		static const char *const no[] = { "off", "false", "no", "0" };
-		for (unsigned i = 0; i < 4; i++) {
-			if (strcasecmp(json_string_value(v), no[i]) == 0)
-				return false;
-		}
-	}
-	return json_truthy(v);
-}
-
-static int tag_priority(const json_t *tags, const char *flag, const char *priority, bool *out_no)
-{
-	const json_t *f = json_object_get(tags, flag), *p = json_object_get(tags, priority);
-	int64_t n = DEFAULT_TAG_PRIORITY;
-	if (p != NULL && !json_is_null(p))
-		n = json_is_string(p) && !str_to_i64(json_string_value(p), &n)
-			    ? DEFAULT_TAG_PRIORITY
-			    : int_of(p);
-	*out_no = f != NULL && !json_is_null(f) ? tag_bool(f) : n <= 0;
-	if (*out_no)
-		return 0;
-	return n > 1000000 ? 1000000 : n < 0 ? 0 : (int)n;
-}
-
-void decode_tags(const json_t *tags, struct tags *out)
-{
-	memset(out, 0, sizeof(*out));
-	out->failover_priority =
-		tag_priority(tags, "nofailover", "failover_priority", &out->nofailover);
-	out->sync_priority = tag_priority(tags, "nosync", "sync_priority", &out->nosync);
-	out->noloadbalance = tag_bool(json_object_get(tags, "noloadbalance"));
-	out->clonefrom = tag_bool(json_object_get(tags, "clonefrom"));
-	out->nostream = tag_bool(json_object_get(tags, "nostream"));
-	str_copy_or_empty(out->replicatefrom, sizeof(out->replicatefrom),
-		json_string_value(json_object_get(tags, "replicatefrom")));
 }
 
 bool decode_same(const char *a, const char *b)
@@ -158,7 +118,7 @@ static void decode_slots(struct cluster *c, const json_t *slots)
 			break;
 		struct slot_lsn *s = &c->slots[c->slot_count];
 		if (str_copy(s->name, sizeof(s->name), key)) {
-			s->lsn = lsn_of(v);
+			s->lsn = decode_lsn(v);
 			c->slot_count++;
 		}
 	}
@@ -218,7 +178,7 @@ static void decode_status(struct cluster *c, const struct dcs_kv *kv, bool legac
 		return;
 	c->status_present = true;
 	if (!json_is_object(v)) {
-		c->last_lsn = lsn_of(v);
+		c->last_lsn = decode_lsn(v);
 		c->status_unreadable = c->last_lsn == 0 && !json_is_number(v) && kv->value_len > 0;
 		return;
 	}
@@ -226,11 +186,11 @@ static void decode_status(struct cluster *c, const struct dcs_kv *kv, bool legac
 		c->status_json = strdup(kv->value);
 		c->status_version = kv->version;
 	}
-	c->last_lsn = lsn_of(json_object_get(v, "optime"));
+	c->last_lsn = decode_lsn(json_object_get(v, "optime"));
 	decode_position_timeline(c, v);
-	int64_t tli = int_of(json_object_get(v, "timeline"));
+	int64_t tli = decode_int(json_object_get(v, "timeline"));
 	c->status_timeline = tli > 0 && tli < UINT32_MAX ? tli : 0;
-	int64_t ttl = int_of(json_object_get(v, "failsafe_ttl"));
+	int64_t ttl = decode_int(json_object_get(v, "failsafe_ttl"));
 	c->failsafe_ttl_ms = ttl > 0 && ttl <= INT32_MAX ? ttl * 1000 : 0;
 	json_auto_t *slots = unwrap(json_object_get(v, "slots"));
 	json_auto_t *retain = unwrap(json_object_get(v, "retain_slots"));
@@ -260,8 +220,8 @@ static void decode_failover(struct cluster *c, const struct dcs_kv *kv)
 			json_string_value(json_object_get(v, "leader")));
 		str_copy_or_empty(c->failover_candidate, sizeof(c->failover_candidate),
 			json_string_value(json_object_get(v, "member")));
-		c->failover_allow_slot_loss = tag_bool(json_object_get(v, "allow_slot_loss"));
-		c->failover_terminates = tag_bool(json_object_get(v, "terminate_transactions"));
+		c->failover_allow_slot_loss = decode_bool(json_object_get(v, "allow_slot_loss"));
+		c->failover_terminates = decode_bool(json_object_get(v, "terminate_transactions"));
 		str_copy_or_empty(c->failover_refused, sizeof(c->failover_refused),
 			json_string_value(json_object_get(v, "refused")));
 		str_copy_or_empty(c->failover_cause, sizeof(c->failover_cause),
@@ -319,7 +279,7 @@ static void decode_sync(struct cluster *c, const struct dcs_kv *kv)
 		json_string_value(json_object_get(v, "leader")));
 	if (c->sync_leader[0] == '\0')
 		return;
-	int64_t q = int_of(json_object_get(v, "quorum"));
+	int64_t q = decode_int(json_object_get(v, "quorum"));
 	c->sync_quorum = q <= 0 ? 0 : q < SYNC_QUORUM_MAX ? (int)q : SYNC_QUORUM_MAX;
 	const char *list = json_string_value(json_object_get(v, "sync_standby"));
 	if (list == NULL)
@@ -356,7 +316,7 @@ static bool decode_history_row(const json_t *row, struct history_row *out)
 		return false;
 	memset(out, 0, sizeof(*out));
 	out->timeline = json_integer_value(tli);
-	out->lsn = lsn_of(lsn);
+	out->lsn = decode_lsn(lsn);
 	str_copy_or_empty(
 		out->reason, sizeof(out->reason), json_string_value(json_array_get(row, 2)));
 	str_copy_or_empty(out->time, sizeof(out->time), json_string_value(json_array_get(row, 3)));
@@ -460,152 +420,6 @@ static void decode_vip(struct cluster *c, const struct dcs_kv *kv)
 		key_text(v, "address", key.address, sizeof(key.address)))
 		c->vip = key;
 	c->vip.version = kv->version;
-}
-
-static void decode_heartbeat(struct member *m, const char *text)
-{
-	size_t size = 0;
-	AUTO_FREE char *key = text != NULL ? b64_decode(text, &size) : NULL;
-	m->has_heartbeat = key != NULL && size == sizeof(m->heartbeat_key);
-	if (m->has_heartbeat)
-		memcpy(m->heartbeat_key, key, size);
-}
-
-static void decode_member_checks(struct member *m, const json_t *v)
-{
-	const char *checks = json_path_str(v, "service_checks"),
-		   *leader = json_path_str(v, "cannot_reach");
-	m->service = str_eq(checks, "passed")	? SERVICE_PASSED
-		     : str_eq(checks, "failed") ? SERVICE_FAILED
-						: SERVICE_UNREPORTED;
-	m->collation_differs = json_is_true(json_object_get(v, "collation_differs"));
-	m->stray =
-		(struct stray_timeline){ .timeline = json_path_int(v, "promoted_by_hand.timeline"),
-			.parent = json_path_int(v, "promoted_by_hand.parent"),
-			.lsn = (uint64_t)json_path_int(v, "promoted_by_hand.lsn") };
-	str_copy_or_empty(m->cannot_reach, sizeof(m->cannot_reach), leader);
-}
-
-static void decode_member_slots(struct member *m, const json_t *value)
-{
-	const char *name;
-	json_t *state, *map = json_object_get(value, "slot_copies");
-	if (map == NULL)
-		map = json_object_get(value, "logical_slots");
-	m->slots_reported = json_is_object(map);
-	size_t n = json_object_size(map) < LIMIT_SLOTS ? json_object_size(map) : LIMIT_SLOTS;
-	if (n == 0 || (m->slots = calloc(n, sizeof(*m->slots))) == NULL)
-		return;
-	json_object_foreach(map, name, state)
-	{
-		if (m->slot_count < n &&
-			str_copy(m->slots[m->slot_count].name, LIMIT_SLOT_NAME, name))
-			m->slots[m->slot_count++].state =
-				slot_state_of_word(json_string_value(state));
-	}
-	BY_NAME_SORT(m->slots, m->slot_count);
-}
-
-static void decode_member_modes(struct member *m, const json_t *v)
-{
-	m->pause = json_truthy(json_object_get(v, "pause"));
-	m->knows_stop = json_is_boolean(json_object_get(v, "stopped"));
-	m->stopped = json_is_true(json_object_get(v, "stopped"));
-}
-
-/* Between two attempts to start, the state is "stopped" or "starting", and only the conditions show
- * the failure. The start after a failed restart is the operation "start as standby". */
-static bool reports_failed_start(const json_t *conditions)
-{
-	for (size_t i = 0; i < json_array_size(conditions); i++) {
-		const json_t *c = json_array_get(conditions, i);
-		const char *name = json_path_str(c, "name");
-		if (str_eq(name, "start_fails") ||
-			(str_eq(name, "operation_fails") &&
-				strstr(json_path_or_empty(c, "fields.operation"), "start") != NULL))
-			return true;
-	}
-	return false;
-}
-
-static void decode_member_restart(struct member *m, const json_t *v)
-{
-	const char *schedule = json_path_str(v, "scheduled_restart.schedule");
-	json_int_t installed = json_path_int(v, "installed_server_version");
-	bool no_zone = false;
-	m->change_pending = json_truthy(json_object_get(v, "pending_restart")) ||
-			    (installed != 0 && installed != json_path_int(v, "server_version"));
-	m->start_fails = str_starts(m->state, "start failed") ||
-			 str_starts(m->state, "restart failed") ||
-			 reports_failed_start(json_object_get(v, "conditions"));
-	if (schedule == NULL || !decode_time(schedule, &m->restart_at_wall_us, &no_zone))
-		m->restart_at_wall_us = 0;
-}
-
-/* The legacy value: the URL of PostgreSQL, then ?application_name=<api_url> */
-static void decode_legacy_member(struct member *m, const char *url)
-{
-	const char *q = strstr(url, "?application_name=");
-	if (q != NULL)
-		str_copy_or_empty(m->api_url, sizeof(m->api_url), q + 18);
-	if (!str_copy_n(m->conn_url, sizeof(m->conn_url), url,
-		    q != NULL ? (size_t)(q - url) : strlen(url)))
-		m->conn_url[0] = '\0';
-	m->is_patroni = true;
-}
-
-/* Returns false if the value, or an address in it, cannot be used. */
-static bool decode_member(struct member *m, const char *name, const struct dcs_kv *kv)
-{
-	struct err err;
-	str_copy_or_empty(m->name, sizeof(m->name), name);
-	memcpy(m->session, kv->session, sizeof(m->session));
-	m->version_no = kv->version;
-	decode_tags(NULL, &m->tags);
-	if (str_starts(kv->value, "postgres")) {
-		decode_legacy_member(m, kv->value);
-		return true;
-	}
-	json_auto_t *v = json_read(kv->value, kv->value_len, &err);
-	if (!json_is_object(v))
-		return false;
-	m->json = strdup(kv->value);
-	str_copy_or_empty(m->conn_url, sizeof(m->conn_url), json_path_str(v, "conn_url"));
-	str_copy_or_empty(m->api_url, sizeof(m->api_url), json_path_str(v, "api_url"));
-	str_copy_or_empty(m->state, sizeof(m->state), json_path_str(v, "state"));
-	str_copy_or_empty(m->role, sizeof(m->role), json_path_str(v, "role"));
-	if (strcmp(m->role, "master") == 0)
-		str_copy_or_empty(m->role, sizeof(m->role), "primary");
-	str_copy_or_empty(m->version, sizeof(m->version), json_path_str(v, "version"));
-	str_copy_or_empty(m->replication_state, sizeof(m->replication_state),
-		json_path_str(v, "replication_state"));
-	str_copy_or_empty(
-		m->stepped_down, sizeof(m->stepped_down), json_path_str(v, "stepped_down"));
-	m->xlog_location = lsn_of(json_object_get(v, "xlog_location"));
-	m->replay_lsn = lsn_of(json_object_get(v, "replay_lsn"));
-	m->receive_lsn = lsn_of(json_object_get(v, "receive_lsn"));
-	m->timeline = int_of(json_object_get(v, "timeline"));
-	m->wal_room = int_of(json_object_get(v, "wal_room"));
-	const json_t *cp = json_object_get(v, "checkpoint_after_promote");
-	m->checkpoint_pending = cp != NULL && !json_truthy(cp);
-	decode_member_modes(m, v);
-	decode_member_restart(m, v);
-	m->is_pgregent = json_object_get(v, "pgregent") != NULL;
-	m->is_patroni = !m->is_pgregent && (m->conn_url[0] != '\0' || m->api_url[0] != '\0');
-	m->pooler_port = (uint16_t)json_path_int(v, "pooler_port");
-	m->has_commit_module = json_is_true(json_object_get(v, "commit_module"));
-	decode_heartbeat(m, json_path_str(v, "heartbeat"));
-	m->has_pooler = json_is_true(json_object_get(v, "pooler"));
-	m->reports_switchover = json_is_boolean(json_object_get(v, "switchover_seen"));
-	m->switchover_seen = json_is_true(json_object_get(v, "switchover_seen"));
-	decode_member_checks(m, v);
-	decode_member_slots(m, v);
-	pgu_decode_part(json_object_get(v, "pg_upgrade"), m);
-	restore_decode_member(v, m);
-	const json_t *tags = json_object_get(v, "tags");
-	decode_tags(json_is_object(tags) ? tags : NULL, &m->tags);
-	return json_string_length(json_object_get(v, "conn_url")) < LIMIT_URL &&
-	       json_string_length(json_object_get(v, "api_url")) < LIMIT_URL;
 }
 
 static int member_order(const void *a, const void *b)
