@@ -400,6 +400,10 @@ static void test_strict_after_the_mode_was_off(void **state)
 	fx_run(f);
 	f->set.sync_mode = SYNC_OFF;
 	fx_run(f);
+	assert_non_null(fx_find(f, HA_DELETE_SYNC));
+	f->c.sync_leader[0] = '\0';
+	f->c.sync_voter_count = 0;
+	fx_run(f);
 	f->set.sync_mode = SYNC_PRIORITY;
 	f->set.sync_strict = true;
 	fx_pg(f, 'D');

@@ -103,6 +103,19 @@ static uint64_t left_by_my_branch(const struct step *s, int64_t timeline)
 		       : history_left_at(v->local_history, v->local_history_count, timeline);
 }
 
+/* Whether no leader is known to have begun this member's timeline. A last leader that responds from
+ * that timeline vouches for it, even if it has not recorded it. */
+static bool my_timeline_in_doubt(const struct step *s)
+{
+	for (unsigned i = 0; i < s->peer_count; i++) {
+		const struct ha_peer *p = &s->v->peers[i];
+		if (p->answered && str_eq(p->name, s->c->sync_leader) &&
+			p->timeline == my_timeline(s))
+			return false;
+	}
+	return stray_timeline_is_possible(s);
+}
+
 /* Whether to ignore the LSN and vote of a peer that has WAL past the end of its timeline, according
  * to this member's history file. In quorum mode a member yields both to a higher LSN and to a later
  * timeline. The peer thus yields to this member, and if this member yielded to the peer's LSN,
@@ -110,14 +123,14 @@ static uint64_t left_by_my_branch(const struct step *s, int64_t timeline)
 static bool peer_waits_for_my_timeline(const struct step *s, const struct ha_peer *p)
 {
 	uint64_t end = left_by_my_branch(s, p->timeline);
-	return s->quorum_active && end != 0 && p->position > end && !stray_timeline_is_possible(s);
+	return s->quorum_active && end != 0 && p->position > end && !my_timeline_in_doubt(s);
 }
 
 /* Whether the peer may have acknowledged commits that this member's timeline lacks, because no
  * leader is known to have begun that timeline (X255). */
 static bool peer_passed_my_switch_point(const struct step *s, const struct ha_peer *p)
 {
-	return s->quorum_active && stray_timeline_is_possible(s) && p->timeline < my_timeline(s) &&
+	return s->quorum_active && my_timeline_in_doubt(s) && p->timeline < my_timeline(s) &&
 	       p->position > left_by_my_branch(s, p->timeline);
 }
 
