@@ -127,6 +127,11 @@ def test_targets_refusals_and_undo(backups):
     b.wait_rows([1, 2, 4])
 
 
+def left_on_volumes(m):
+    """pgregent.leader is no file of a restore: every member that has archived keeps it."""
+    return [n for n in os.listdir(m.wal) + os.listdir(m.tablespace) if "pgregent" in n and n != "pgregent.leader"]
+
+
 def test_tablespaces_and_wal_stay_on_their_volumes(backups):
     b = backups(member=PlacedMember)
     n0, n1 = b.c.members
@@ -148,7 +153,7 @@ def test_tablespaces_and_wal_stay_on_their_volumes(backups):
             assert os.readlink(m.dir + "/data/pg_wal") == m.wal
             assert m.sql("SELECT pg_tablespace_location(oid) FROM pg_tablespace WHERE spcname = 'far'") == [(m.tablespace,)]
     b.ctl("restore", "--finish", "--force")
-    assert n1.copies() == 1 and [n for m in (n0, n1) for n in os.listdir(m.wal) + os.listdir(m.tablespace) if "pgregent" in n] == []
+    assert n1.copies() == 1 and left_on_volumes(n0) + left_on_volumes(n1) == []
     b.wait_rows([1, 2, 3])
 
 
@@ -164,7 +169,7 @@ def test_volumes_that_have_outlived_the_data_directory(backups):
     b.wait_rows([1])
     assert any("pgregent.before" in n for n in os.listdir(n0.tablespace))
     b.ctl("restore", "--finish", "--force")
-    assert [n for n in os.listdir(n0.wal) + os.listdir(n0.tablespace) if "pgregent" in n] == [] and aside(n0) == []
+    assert left_on_volumes(n0) == [] and aside(n0) == []
     b.wait_rows([1])
 
 

@@ -56,7 +56,8 @@ def test_switchover(pair):
             assert re.search(r"\] n0: switchover: .* of .*B \(\d+%\)", x50.text())
             lines = x50.screen()
         assert lines[0].startswith("Reason: n0: the switchover or failover was refused: ") and "rule=X50" in lines[0]
-        assert lines[1].startswith("Reason: n1: does not stream from n0: ") and lines[2].startswith("To do:  Check that PostgreSQL runs on n0")
+        assert lines[1].startswith("Reason: n1: does not stream from n0: ")
+        assert lines[2].startswith("To do:  Correct what the message names. If no connection opens, check that PostgreSQL runs on n0")
 
         n0.sql("INSERT INTO t SELECT generate_series(1, 60000)")
         (lsn,), = n0.sql("SELECT (pg_current_wal_flush_lsn() - '0/0')::bigint")
