@@ -112,10 +112,10 @@ def test_adopt_with_debians_layout(work):
         assert "--restart allows that" in first.run("pgregent", "init", "--adopt").stderr
         assert not os.path.exists(first.disk + "/etc/pgregent") and first.sql("SELECT count(*) FROM pg_roles WHERE rolname ~ 'pgregent'") == "0"
         # Each run gets further, and the last one is killed with the configuration written and the old server still running.
-        step = 30
-        while not os.path.exists(first.disk + "/etc/pgregent/pgregent.yml"):
+        for step in (30, *range(2, 60)):
             assert first.odd("init", "--adopt", "--restart", "--no-start", kill=step).returncode == -9
-            step = 2 if step == 30 else step + 1
+            if os.path.exists(first.disk + "/etc/pgregent/pgregent.yml"):
+                break
         assert first.sql("SHOW config_file") == "/etc/postgresql/postgresql.conf"
         second.join(first.init_cluster("--adopt", "--restart"))
         check_adopted(first, second)
