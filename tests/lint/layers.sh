@@ -106,8 +106,11 @@ check_libs pgregent-pgupgrade '^lib(pq|jansson).*\.so'
 check_libs pgregent-backup '^lib(pq|yaml|jansson|cares).*\.so'
 check_libs pgregentctl '^lib(yaml|jansson|cares).*\.so'
 # What must never be wrong is what the dead-man is built from, headers included. It has to stay so short that a
-# careful person reads it in an afternoon; blank lines are not counted.
-trusted_max=4000
+# careful person reads it in an afternoon. Only code counts, so that an explanation never fails this check.
+trusted_max=3600
+code_lines() { # files
+	cat "$@" | perl -0777 -pe 's{("(?:\\.|[^"\\\n])*"|\x27(?:\\.|[^\x27\\\n])*\x27)|/\*.*?\*/|//[^\n]*}{$1}gs' | grep -c '[^[:space:]]'
+}
 trusted_files() { # build directory
 	readelf -sW "$1/pgregent-deadman" | awk '$4 == "FILE" {print $8}' | while read -r unit; do
 		for d in "$1/supervisor/fence/${unit%.c}.d" "$1/common/core/${unit%.c}.d"; do
@@ -118,9 +121,9 @@ trusted_files() { # build directory
 for b in build/release build/san; do
 	[ -x $b/pgregent-deadman ] || continue
 	mapfile -t trusted < <(trusted_files $b)
-	lines=$(cat "${trusted[@]}" | grep -c .)
+	lines=$(code_lines "${trusted[@]}")
 	if [ ${#trusted[@]} -lt 10 ] || [ "$lines" -ge $trusted_max ]; then
-		echo "$b/pgregent-deadman is built from ${#trusted[@]} files with $lines lines, less than $trusted_max are allowed"
+		echo "$b/pgregent-deadman is built from ${#trusted[@]} files with $lines lines of code, less than $trusted_max are allowed"
 		bad=$((bad + 1))
 	fi
 done
