@@ -1,4 +1,4 @@
-"""The table of docs/operations.md, and a check that a real cluster refuses what it lists for the phases that hold."""
+"""The table of common/model/operations.def, and a check that a real cluster refuses what it lists for the phases that hold."""
 import json
 import re
 import urllib.error
@@ -28,10 +28,18 @@ PROBES: dict[str, tuple[str | None, str | None, dict]] = {
 
 
 def read_table() -> dict[str, dict[str, tuple[str, str]]]:
-    """Of each command, the result and the message for each phase."""
-    with open(ROOT + "/docs/operations.md") as f:
-        sections = f.read().split("\n### ")[1:]
-    table = {s.split("\n")[0]: {phase: rest for phase, *rest in re.findall(r"(?m)^\| `(\w+)` \| (.*?) \| (.*) \|$", s)} for s in sections}
+    """Of each command, the result and the reason for each phase that refuses it."""
+    with open(ROOT + "/common/model/operations.def") as f:
+        source = f.read()
+    phases = re.findall(r'(?m)^PHASE\(\w+,\s+"(\w+)",\s+"(.*?)"', source)
+    reasons = dict(re.findall(r'(?m)^REASON\((\w+),\s+"(.*?)"', source))
+    results = {"NO": "refused", "NO_ITS": "refused for that member"}
+    table = {}
+    for title, row in re.findall(r'(?m)^COMMAND\(\w+, "(.*?)",.*\n((?:\t.*\n)+)', source):
+        cells = re.findall(r"\b(GO|NO|NO_ITS|WARN|WARN_ITS)\b(?:\((\w+)\))?", row)
+        assert len(cells) == len(phases), title
+        table[title] = {phase: (results[kind], text.replace("%s", "NAME") + ", and " + reasons[reason])
+                        for (phase, text), (kind, reason) in zip(phases, cells) if kind in results}
     assert set(PROBES) <= set(table), set(PROBES) - set(table)
     return table
 
