@@ -5,7 +5,7 @@ import shutil
 import signal
 
 from basics.util import give_to_pg_user, wait_until
-from features.archive_rig import archived, complete_segment, promote_by_hand, push, wait_archived
+from features.archive_rig import archived, complete_segment, promote_by_hand, push, spoil_with_a_timeline, wait_archived
 from features.backup_rig import BOUND, kill_node, set_section
 from members.incidents import edit_file, frozen, power_off, settings, stop
 
@@ -93,22 +93,6 @@ def test_a_former_leader_starts_beside_a_later_timeline_of_the_archive(backups):
     b.ctl(*found.advised("restore it --to latest --timeline 2").split(), "--force")
     b.wait_rows([1, 2, 3], [n0])
     b.operator.gone("archive_has_foreign_timeline")
-
-
-def spoil_with_a_timeline(b, stray):
-    """Leaves the member stopped and without data. Returns the history file, as it is in the archive now."""
-    b.ctl("pause", "--wait")
-    promote_by_hand(stray)
-    stray.sql("INSERT INTO probe VALUES (99)")
-    segment = complete_segment(stray)
-    for name in ("00000002.history", segment):
-        assert push(stray, "pg_wal/" + name, gated=False).returncode == 0
-    with open(stray.dir + "/data/pg_wal/00000002.history") as f:
-        text = f.read()
-    power_off(stray)
-    shutil.rmtree(stray.dir + "/data")
-    b.ctl("resume", "--wait")
-    return text
 
 
 def put_history(m, text):

@@ -13,7 +13,8 @@
 #define ASK_S	       120 /* for a question to the repository */
 #define WHOLE_SEGMENT  "^[0-9A-F]{24}-[0-9a-f]{40}(\\.[a-z0-9]+)?$"
 /* A comment in the history file of a timeline that a restore began: when, and in place of which. */
-#define RESTORE_NOTE "# pgregent restore time_us=%lld replaces_timeline=%lld"
+#define RESTORE_NOTE_START "# pgregent restore "
+#define RESTORE_NOTE	   RESTORE_NOTE_START "time_us=%lld replaces_timeline=%lld"
 
 #define REPOSITORY_LOST                                                                            \
 	"the backup repository is lost: %s. Mount it again, or correct backup.repository; if it "  \
@@ -34,6 +35,8 @@ struct repo {
 	uint32_t segment_size;
 	/* This segment is false. It and the rest of its timeline count as missing; "" = none. */
 	char false_from[32];
+	/* Of a source: no later timeline is the leaders'. 0 = not examined. */
+	int64_t leaders_timeline;
 	bool damaged_too; /* plan_make takes the newest backup, also if an older one is sound */
 };
 
@@ -109,7 +112,10 @@ struct path repo_program(const struct job *j);
  * with 0. False: the stanza does not have it. */
 bool repo_open(
 	const struct job *j, const char *which, const char *system_id, int major, struct repo *out);
-void repo_need(const struct job *j, struct repo *out); /* this cluster's */
+bool repo_read(struct repo *r, const char *system_id, int major); /* of .j, .config and .stanza */
+bool repo_select(
+	const struct repo *r, const char *system_id, struct repo *out); /* another system */
+void repo_need(const struct job *j, struct repo *out);			/* this cluster's */
 size_t repo_backup_count(const struct repo *r);
 struct backup repo_backup(const struct repo *r, size_t index); /* .json NULL: another system's */
 json_t *repo_tablespaces(const struct repo *r, const char *label); /* OID to location */
@@ -131,7 +137,9 @@ struct path segment_name(const struct repo *r, int64_t timeline, uint64_t lsn);
 /* timelines.c */
 void lineage_parse(const char *text, int64_t timeline, struct lineage *out);
 bool lineage_read(const struct repo *r, int64_t timeline, struct lineage *out);
-void lineage_own(const struct repo *r, struct lineage *out); /* of the running primary */
+void timelines_read_file(
+	const struct repo *r, int64_t timeline, struct buf *out); /* if it exists */
+void lineage_own(const struct repo *r, struct lineage *out);	  /* of the running primary */
 /* The same, for a step that cannot be undone: it fails if the history is not known. */
 void lineage_need_own(const struct repo *r, struct lineage *out);
 struct path lineage_segment_name(const struct repo *r, const struct lineage *l, uint64_t segment);

@@ -14,9 +14,11 @@
 #include "common/core/child.h"
 #include "common/core/clock.h"
 #include "common/core/str.h"
+#include "common/ext/json.h"
 #include "common/model/history.h"
 #include "common/model/timeline_placeholder.h"
 #include "worker/programs/backup/gate.h"
+#include "worker/programs/backup/leader_note.h"
 
 #define PAUSE_S		   60
 #define LOOK_MS		   5
@@ -87,12 +89,16 @@ static struct leader_history history_of_file(int64_t timeline, const struct buf 
 /* ---- history files ---- */
 
 /* Uses `to` as a temporary file. */
-static bool get_history(const struct job *j, int64_t timeline, const char *to, struct buf *out)
+static bool get_text(const struct job *j, const char *name, const char *to, struct buf *out)
 {
-	bool found =
-		get(j, path_of("%08X.history", (uint32_t)timeline).s, to) && files_read(to, out);
+	bool found = get(j, name, to) && files_read(to, out);
 	unlink(to);
 	return found;
+}
+
+static bool get_history(const struct job *j, int64_t timeline, const char *to, struct buf *out)
+{
+	return get_text(j, path_of("%08X.history", (uint32_t)timeline).s, to, out);
 }
 
 static bool is_starting(void)
@@ -198,6 +204,31 @@ static bool fetch_history(const struct job *j, struct gate *g, int64_t timeline,
 	return found;
 }
 
+/* A standby cluster has no DCS that knows the leader's history. Streaming brings the history files
+ * of its upstream server, and from the archive it takes only those that the note of another
+ * cluster's leader vouches for. A stanza of its own ends with timelines that it has given up. */
+static bool fetch_upstream_history(const struct job *j, int64_t timeline, const char *to)
+{
+	AUTO(buf) note_text = BUF_INIT(HISTORY_FILE_MAX);
+	AUTO(buf) leaders = BUF_INIT(HISTORY_FILE_MAX);
+	AUTO(buf) text = BUF_INIT(HISTORY_FILE_MAX);
+	if (files_exist(gate_history_path(j, timeline).s) || leader_note_is_own_stanza(j) ||
+		!get_text(j, LEADER_NOTE_FILE, to, &note_text))
+		return false;
+	json_auto_t *note = json_read(buf_str(&note_text), note_text.len, NULL);
+	int64_t last = json_path_int(note, "timeline");
+	if (timeline > last || json_object_get(note, "ended") != NULL ||
+		!get_history(j, last, to, &leaders))
+		return false;
+	if (!files_exist(gate_history_path(j, last).s))
+		files_write(gate_history_path(j, last).s, buf_str(&leaders));
+	if (timeline == last)
+		return false;
+	files_write(to, cut_history(buf_str(&leaders), timeline, &text) ? buf_str(&text)
+									: TIMELINE_PLACEHOLDER);
+	return true;
+}
+
 /* ---- segments ---- */
 
 /* pg_wal may have a later history file than the DCS shows, from the upstream server. */
@@ -247,8 +278,9 @@ void fetch_wal(const struct job *j, const char *name, const char *to)
 	bool for_standby = str_starts(to, "pg_wal/RECOVERY") &&
 			   (files_exist("standby.signal") || files_exist("recovery.conf"));
 	struct gate g = gate_read(j, "");
-	if (for_standby && f.kind == WAL_FILE_HISTORY && g.published && !g.standby_cluster)
-		_exit(!fetch_history(j, &g, f.timeline, to));
+	if (for_standby && f.kind == WAL_FILE_HISTORY && g.published)
+		_exit(!(g.standby_cluster ? fetch_upstream_history(j, f.timeline, to)
+					  : fetch_history(j, &g, f.timeline, to)));
 	if (for_standby && f.kind == WAL_FILE_SEGMENT)
 		_exit(!may_fetch_segment(j, &g, &f) || !fetch_segment(j, &f, size, to));
 	_exit(!get(j, name, to));

@@ -16,6 +16,7 @@
 #include "common/core/runfile.h"
 #include "common/dcs/pg_upgrade_key.h"
 #include "common/ext/json.h"
+#include "worker/programs/backup/leader_note.h"
 #include "worker/programs/backup/settings.h"
 #include "worker/programs/backup/verify.h"
 
@@ -32,6 +33,7 @@ static const struct step {
 	{ "expire", step_expire, "backup", false },
 	{ "new-repository", step_new_repository, NULL, false },
 	{ "set-foreign-aside", step_set_foreign_aside, "maintain", false },
+	{ "note-move", step_note_move, "maintain", false },
 	{ "list", step_list, NULL, false },
 	{ "verify", step_verify, NULL, false },
 	{ "autoverify", step_autoverify, NULL, false },
@@ -213,6 +215,8 @@ int main(int argc, char **argv)
 	passphrase_choose(&self.job, "own", ASK_S);
 	if (step->run == step_bootstrap || step->run == step_inspect)
 		passphrase_choose(&self.job, "source", ASK_S);
+	if (step->run == step_note_move)
+		passphrase_choose(&self.job, "options.former", ASK_S);
 	step->run(&self.job);
 	step_respond("ok", "");
 }

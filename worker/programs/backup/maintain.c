@@ -8,6 +8,7 @@
 #include "common/core/wait.h"
 #include "common/ext/json.h"
 #include "worker/programs/backup/gate.h"
+#include "worker/programs/backup/leader_note.h"
 #include "worker/programs/backup/settings.h"
 #include "worker/programs/backup/verify.h"
 
@@ -101,6 +102,7 @@ static void survey_primary(struct job *j)
 	lineage_own(&r, &l);
 	note_unknown_timelines(&r);
 	find_foreign(j, &r, &l);
+	leader_note_save(&r);
 	struct backup last = plan_backup(&r, &l, NULL, false);
 	/* The gap at a false segment can be closed only after that segment was moved aside. */
 	bool whole = last.json != NULL &&
@@ -127,6 +129,8 @@ void step_maintain(struct job *j)
 	for (size_t i = 0; i < repo_backup_count(&r); i++)
 		last_s = repo_backup(&r, i).stop_s > last_s ? repo_backup(&r, i).stop_s : last_s;
 	note_unknown_timelines(&r);
+	if (json_path_str(j->request, "options.upstream") != NULL)
+		leader_note_demotion(&r);
 	respond_with(j, "last", json_integer(last_s));
 }
 

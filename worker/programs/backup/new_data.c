@@ -125,8 +125,10 @@ void step_bootstrap(struct job *j)
 			forget_archive(path_of("%s/%s", dir.s, json_string_value(name)).s);
 	}
 	move_up(dir.s, j->data.s);
-	if (json_path_str(j->response, "warning") != NULL)
-		printf("warning: %s\n", json_path_str(j->response, "warning"));
+	json_array_foreach(json_object_get(j->response, "warnings"), i, name)
+	{
+		printf("warning: %s\n", json_string_value(name));
+	}
 	printf("restored backup %s of stanza %s to %s, on the new timeline %lld\n", plan.backup,
 		repo.stanza, plan.target, (long long)timeline);
 	fflush(stdout);

@@ -174,23 +174,39 @@ static void find_system(struct repo *r, const char *system_id, int major)
 	}
 }
 
+bool repo_read(struct repo *r, const char *system_id, int major)
+{
+	enum { STATUS_OTHER = 99 };
+	r->info =
+		json_array_get(repo_json(r, (const char *[]){ "info", "--output=json", NULL }), 0);
+	const json_t *status =
+		json_object_get(json_array_get(json_path(r->info, "repo"), 0), "status");
+	if (json_path_int(status, "code") == STATUS_OTHER)
+		fail("could not read the repository: %s", json_path_str(status, "message"));
+	find_system(r, system_id, major);
+	r->segment_size = segment_size(r);
+	return r->db_count > 0;
+}
+
+bool repo_select(const struct repo *r, const char *system_id, struct repo *out)
+{
+	*out = (struct repo){
+		.j = r->j, .config = r->config, .stanza = r->stanza, .info = r->info
+	};
+	find_system(out, system_id, 0);
+	out->segment_size = segment_size(out);
+	return out->db_count > 0;
+}
+
 bool repo_open(
 	const struct job *j, const char *which, const char *system_id, int major, struct repo *out)
 {
-	enum { STATUS_OTHER = 99 };
 	*out = (struct repo){ .j = j,
 		.config = request_text(j, path_of("%s.config", which).s),
 		.stanza = request_text(j, path_of("%s.stanza", which).s) };
 	if (out->config[0] == '\0')
 		fail("the configuration of this member has no section backup");
-	out->info = json_array_get(
-		repo_json(out, (const char *[]){ "info", "--output=json", NULL }), 0);
-	const json_t *status =
-		json_object_get(json_array_get(json_path(out->info, "repo"), 0), "status");
-	if (json_path_int(status, "code") == STATUS_OTHER)
-		fail("could not read the repository: %s", json_path_str(status, "message"));
-	find_system(out, system_id, major);
-	out->segment_size = segment_size(out);
+	repo_read(out, system_id, major);
 	AUTO(gate) g = gate_read(j, out->system_id);
 	if (str_eq(which, "own"))
 		snprintf(out->false_from, sizeof(out->false_from), "%s", g.history.false_from);

@@ -16,3 +16,10 @@ void settings_write(const json_t *saved, const json_t *dynamic, const char *dir)
 /* Opens the database system of backup.bootstrap_from that has the target, and plans its restore. */
 void source_plan(struct job *j, struct repo *out, struct restore *plan);
 void step_inspect(struct job *j); /* for pgregent init; it writes nothing */
+
+/* source_history.c */
+/* Sets .leaders_timeline. Fails with the choices if the repository does not show it. */
+void source_find_timeline(struct repo *r, const char *target);
+/* Warns of later commits elsewhere. "other_stanzas" names those of this repository. */
+void source_find_continuation(struct job *j, const struct repo *chosen);
+void source_warn(struct job *j, json_t *text); /* adds it to "warnings" */

@@ -87,10 +87,10 @@ static void open_source(struct job *j, struct repo *out)
 		     "--from-version or backup.bootstrap_from.version",
 			out->stanza, out->major);
 	if (!str_eq(out->system_id, newest.system_id))
-		respond_with(j, "warning",
-			json_sprintf("this is data of PostgreSQL %d, and the original ran "
-				     "PostgreSQL %d afterwards: those commits are not restored",
-				out->major, newest.major));
+		source_warn(
+			j, json_sprintf("this is data of PostgreSQL %d, and the original ran "
+					"PostgreSQL %d afterwards: those commits are not restored",
+				   out->major, newest.major));
 }
 
 void source_plan(struct job *j, struct repo *out, struct restore *plan)
@@ -100,6 +100,13 @@ void source_plan(struct job *j, struct repo *out, struct restore *plan)
 		fail("the target is too long");
 	plan->timeline_fixed = plan->timeline != 0;
 	open_source(j, out);
+	struct restore_target t;
+	bool is_label = restore_target_parse(plan->target, &t) && t.kind == TARGET_IS_BACKUP;
+	out->leaders_timeline = plan->timeline;
+	if (plan->timeline == 0 && !is_label)
+		source_find_timeline(out, plan->target);
+	if (!is_label)
+		source_find_continuation(j, out);
 	plan_make(out, plan);
 }
 

@@ -21,7 +21,7 @@ void lineage_parse(const char *text, int64_t timeline, struct lineage *out)
 		out->rows[out->count].timeline = row.timeline;
 		out->rows[out->count++].end = row.lsn;
 	}
-	for (const char *at = text; (at = strstr(at, "# pgregent restore ")) != NULL; at++)
+	for (const char *at = text; (at = strstr(at, RESTORE_NOTE_START)) != NULL; at++)
 		sscanf(at, RESTORE_NOTE, &out->restored_us, &out->replaced);
 }
 
@@ -60,13 +60,16 @@ static bool get_history(
 	return true;
 }
 
+void timelines_read_file(const struct repo *r, int64_t timeline, struct buf *out)
+{
+	json_auto_t *listed = timeline > 1 ? list_history_files(r) : NULL;
+	get_history(r, listed, timeline, out);
+}
+
 bool lineage_read(const struct repo *r, int64_t timeline, struct lineage *out)
 {
 	AUTO(buf) text = BUF_INIT(OUTPUT_MAX);
-	if (timeline > 1) {
-		json_auto_t *listed = list_history_files(r);
-		get_history(r, listed, timeline, &text);
-	}
+	timelines_read_file(r, timeline, &text);
 	lineage_parse(buf_str(&text), timeline, out);
 	return timeline == 1 || out->count > 0;
 }
@@ -117,7 +120,7 @@ int64_t timelines_highest(const struct repo *r)
 	return highest;
 }
 
-/* Of the source of a new cluster, and without the DCS, no leader's history is known. */
+/* Without the DCS, no leader's history may be known. */
 static bool read_if_leaders(
 	const struct repo *r, const struct leader_history *h, int64_t timeline, struct lineage *out)
 {
@@ -136,9 +139,14 @@ static bool read_if_leaders(
 void timelines_newest(const struct repo *r, struct lineage *out)
 {
 	AUTO(gate) g = gate_read(r->j, r->system_id);
+	AUTO(buf) text = BUF_INIT(OUTPUT_MAX);
 	int64_t timeline = timelines_highest(r);
-	if (!str_eq(r->config, request_text(r->j, "own.config")))
-		g.history = (struct leader_history){ .rows = "" };
+	if (!str_eq(r->config, request_text(r->j, "own.config"))) {
+		timelines_read_file(r, r->leaders_timeline, &text);
+		g.history = (struct leader_history){ .timeline = r->leaders_timeline,
+			.rows = buf_str(&text),
+			.exact = text.len > 0 };
+	}
 	while (timeline > 1 && (!read_if_leaders(r, &g.history, timeline, out) ||
 				       repo_last_segment(r, timeline).lsn == 0))
 		timeline--;

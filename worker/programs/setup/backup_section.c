@@ -67,11 +67,12 @@ static json_t *source_of(const struct setup *s, const json_t *original, struct e
 	static const char *const of_repository[] = { "repository", "s3", "cipher_pass", "options" };
 	const char *stanza =
 		s->o.from_stanza != NULL ? s->o.from_stanza : json_path_text(original, "stanza");
-	json_t *source = json_pack("{s:s,s:s,s:s*,s:s}", "stanza",
+	json_t *source = json_pack("{s:s,s:s,s:s*,s:s*,s:s}", "stanza",
 		stanza != NULL ? stanza : s->node.scope, "to", s->o.to != NULL ? s->o.to : "latest",
-		"version", s->o.from_version, "settings", "original");
+		"version", s->o.from_version, "timeline", s->o.timeline, "settings", "original");
 	if (source == NULL)
-		err_set(err, ERR_INVAL, 0, "--from-stanza, --from-version and --to must be UTF-8");
+		err_set(err, ERR_INVAL, 0,
+			"--from-stanza, --from-version, --timeline and --to must be UTF-8");
 	for (unsigned i = 0; s->o.backup != NULL && i < ARRAY_LEN(of_repository); i++) {
 		json_t *value = json_object_get(original, of_repository[i]);
 		if (value != NULL)

@@ -271,6 +271,9 @@ static const char *option_without_effect(const struct setup *s)
 	if (s->o.from_version != NULL &&
 		!str_eq(s->o.from_version, json_path_str(s->tree, "backup.bootstrap_from.version")))
 		return "--from-version";
+	if (s->o.timeline != NULL &&
+		!str_eq(s->o.timeline, json_path_str(s->tree, "backup.bootstrap_from.timeline")))
+		return "--timeline";
 	return s->o.to != NULL && !str_eq(s->o.to, to) ? "--to" : NULL;
 }
 

@@ -106,6 +106,8 @@ static const struct option {
 		"keep postgres-ca.crt: the file of pgregent authority" },
 	{ "to", "TARGET", INIT, TEXT, AT(to),
 		"a time with its zone, an LSN, a backup's label, or latest (default)" },
+	{ "timeline", "N", INIT, TEXT, AT(timeline),
+		"the timeline of the target, if the archive's history forks" },
 	{ "expires", "TIME", INIT | TOKEN, SECONDS, AT(expires_s),
 		"how long the token is valid, such as 10min (default: 1h)" },
 	{ "foreground", "", BOTH | MOVE, FLAG, AT(foreground),
@@ -221,6 +223,8 @@ static enum err_code check_together(const struct options *o, struct err *err)
 		return err_set(err, ERR_INVAL, 0, "--from-stanza and --to need --from-backup");
 	if (o->from_version != NULL && o->from_backup == NULL)
 		return err_set(err, ERR_INVAL, 0, "--from-version needs --from-backup");
+	if (o->timeline != NULL && o->from_backup == NULL)
+		return err_set(err, ERR_INVAL, 0, "--timeline needs --from-backup");
 	if (o->standby_of != NULL &&
 		(o->adopt || o->from_backup != NULL || o->backup != NULL || o->authority != NULL))
 		return err_set(err, ERR_INVAL, 0,

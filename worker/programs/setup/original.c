@@ -67,6 +67,7 @@ static enum err_code run_reader(
 static enum err_code check_found(const struct setup *s, const char *stanza, struct err *err)
 {
 	AUTO(buf) masked = BUF_INIT(4096);
+	AUTO(buf) others = BUF_INIT(TEXT_MAX);
 	json_auto_t *tree = json_pack("{s:O}", "backup", s->backup);
 	const char *later = json_path_str(s->original, "later_stanza");
 	const char *superuser = json_path_str(s->original, "settings.superuser");
@@ -77,6 +78,15 @@ static enum err_code check_found(const struct setup *s, const char *stanza, stru
 			"the repository has the stanza %s, and the later stanza %s of a cluster "
 			"that was restored from it: choose one with --from-stanza",
 			stanza, later);
+	const char *name;
+	json_t *text;
+	json_object_foreach(json_object_get(s->original, "other_stanzas"), name, text)
+	{
+		buf_addf(&others, "%s. ", json_string_value(text));
+	}
+	if (others.len > 0 && s->o.from_stanza == NULL)
+		return err_set(err, ERR_CONFLICT, 0, "choose a stanza with --from-stanza: %.*s",
+			(int)others.len - 2, buf_str(&others));
 	if (!str_eq(json_path_str(s->original, "outcome"), "ok")) {
 		secrets_mask(tree, json_path_or_empty(s->original, "error"), &masked);
 		return err_set(err, ERR_STATE, 0, "--from-backup: %s", buf_str(&masked));
@@ -161,11 +171,12 @@ static void print_omitted_settings(const struct setup *s, const json_t *saved)
 void original_print(const struct setup *s)
 {
 	const json_t *saved = json_object_get(s->original, "settings");
+	const json_t *warnings = json_object_get(s->original, "warnings");
 	printf("It is restored from the stanza %s: PostgreSQL %d, backup %s.\n",
 		json_path_str(s->backup, "bootstrap_from.stanza"), s->major,
 		json_path_str(s->original, "backup"));
-	if (json_path_str(s->original, "warning") != NULL)
-		printf("WARNING: %s.\n", json_path_str(s->original, "warning"));
+	for (size_t i = 0; i < json_array_size(warnings); i++)
+		printf("WARNING: %s.\n", json_string_value(json_array_get(warnings, i)));
 	if (saved != NULL)
 		printf("It gets the original's settings and pg_hba as of %s.\n",
 			time_text(json_object_get(saved, "saved")));

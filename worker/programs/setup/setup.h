@@ -23,7 +23,7 @@ struct options {
 	const char *command, *words[WORDS_MAX];
 	const char *cluster, *name, *address, *config, *dir, *data_dir, *bin_dir, *user,
 		*socket_dir;
-	const char *backup, *from_backup, *from_stanza, *from_version, *to, *authority;
+	const char *backup, *from_backup, *from_stanza, *from_version, *to, *timeline, *authority;
 	const char *vip, *hostname, *wal_dir, *certificate, *standby_of, *site, *fast_failover;
 	bool pooler, no_pooler;
 	int64_t memory_mb; /* 0 = not given */

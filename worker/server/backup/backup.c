@@ -108,6 +108,9 @@ static void on_read(struct host *h, const struct host_reply *r, void *arg)
 	if (json_path_str(doc, "settings_error") != NULL)
 		log_warning("could not save the settings in the backup repository: %s",
 			json_path_str(doc, "settings_error"));
+	if (json_path_str(doc, "note_error") != NULL)
+		log_warning("could not save the leader's timeline in the backup repository: %s",
+			json_path_str(doc, "note_error"));
 	if (json_path_str(doc, "missing") != NULL)
 		event(srv->g, EVENT_ARCHIVE_INCOMPLETE, .segment = json_path_str(doc, "missing"));
 }
@@ -118,7 +121,10 @@ static void read_when_due(struct backup *b, bool primary)
 	const struct member *leader = cluster_leader_peek(srv->store->c);
 	int64_t leader_last_s = !primary && leader != NULL ? leader->last_backup_s : 0;
 	int64_t timeline = primary ? srv->probe.facts.timeline : 0;
-	bool other = primary != b->seen.as_primary || timeline != b->seen.timeline ||
+	bool standby_leader = backup_configured(srv) && srv->g->set.standby_cluster && leads(srv) &&
+			      srv->probe.facts.in_recovery;
+	bool other = primary != b->seen.as_primary || standby_leader != b->seen.as_standby_leader ||
+		     timeline != b->seen.timeline ||
 		     srv->host.pg.generation != b->seen.generation ||
 		     srv->pg.settings_serial != b->seen.settings_serial;
 	/* Read the repository again after a change of role, timeline, postmaster or settings. Let a
@@ -128,19 +134,22 @@ static void read_when_due(struct backup *b, bool primary)
 		b->seen.next_ms = b->seen.pause_ms = b->retry_ms = 0;
 	}
 	/* A replica reads the repository only to check that it finds the leader's last backup, so
-	 * it waits until the leader reports one. */
-	if (b->seen.job != 0 || (!primary && leader_last_s == 0) ||
+	 * it waits until the leader reports one. A standby leader notes the demotion there. */
+	if (b->seen.job != 0 || (!primary && !standby_leader && leader_last_s == 0) ||
 		(!other && leader_last_s == b->seen.leader_last_s &&
 			clock_boot_ms() < b->seen.next_ms))
 		return;
 	b->seen.as_primary = primary;
+	b->seen.as_standby_leader = standby_leader;
 	b->seen.timeline = timeline;
 	b->seen.generation = srv->host.pg.generation;
 	b->seen.settings_serial = srv->pg.settings_serial;
 	b->seen.leader_last_s = leader_last_s;
 	b->seen.began_ms = clock_boot_ms();
 	b->seen.next_ms = b->seen.began_ms + READ_EVERY_MS;
-	b->seen.job = backup_job(srv, "maintain", NULL, NULL, on_read, b);
+	json_auto_t *options =
+		standby_leader ? json_pack("{s:s}", "upstream", srv->g->set.standby_host) : NULL;
+	b->seen.job = backup_job(srv, "maintain", NULL, options, on_read, b);
 }
 
 void backup_suspend_expiry(struct server *srv, const char *why)
@@ -387,6 +396,7 @@ void backup_follow(struct server *srv)
 		return;
 	adopt(&b->backup, b->script.on ? BACKUP_SCRIPT_JOB : "pgregent-backup backup");
 	cancel_unwanted(b);
+	backup_repository_note_move(srv);
 	if (!backup_configured(srv) && !backup_scripted(srv))
 		return;
 	if (!b->files_written)

@@ -50,7 +50,7 @@ struct backup {
 	/* backup.c: the last read of the repository, and its result */
 	struct {
 		uint64_t job;
-		bool as_primary, known;
+		bool as_primary, as_standby_leader, known;
 		int64_t timeline, began_ms, next_ms, pause_ms;
 		uint64_t generation;
 		unsigned settings_serial;
@@ -83,6 +83,9 @@ struct backup {
 		int64_t next_ms; /* earliest time for the next write of /repository */
 		char label_in_files[RESTORE_LABEL_BYTES];
 	} key;
+	/* The repository that a reload has replaced or removed, until its end is noted in it. */
+	struct backup_repository former;
+	uint64_t former_job;
 	/* leader_history.c */
 	struct {
 		struct history_summary written;
@@ -124,6 +127,9 @@ uint64_t backup_script_job(struct server *srv, const char *step, host_fn fn, voi
 /* Adds the repository's location and the content of /repository to a pgregent-backup request. */
 void backup_repository_describe(const struct server *srv, json_t *request);
 void backup_repository_follow(struct server *srv);
+/* Called before `coming` replaces the present repository; its options are NULL for none. */
+void backup_repository_changes(struct server *srv, const struct backup_repository *coming);
+void backup_repository_note_move(struct server *srv);
 /* Called after pgregentctl backup new-repository has replaced a lost repository. */
 void backup_repository_replaced(struct server *srv);
 /* Appends the last error of the agent's archive_command to `out`. Appends nothing if a user's
@@ -135,6 +141,10 @@ void backup_push_error(const struct server *srv, struct buf *out);
 void backup_configure(struct server *srv, json_t *postgresql);
 const json_t *backup_bootstrap_peek(const struct server *srv);
 void backup_write_files(struct server *srv);
+/* Writes pgBackRest's configuration for `repo` to this file of the runtime directory, and returns
+ * the part of a request that names it; NULL after an error. */
+json_t *backup_write_repository(
+	struct server *srv, const struct backup_repository *repo, const char *name);
 /* Returns false if this member must be cloned with pg_basebackup, without trying the repository. */
 bool backup_prepare_clone(struct server *srv);
 void backup_pause_fetch(struct server *srv, bool pause);

@@ -102,6 +102,7 @@ void backup_configure(struct server *srv, json_t *postgresql)
 		return;
 	/* If the section `backup` is invalid, keep its old settings. The reload logs the error. */
 	if (backup_settings_read(srv->g->tree, &set, &err) == ERR_OK) {
+		backup_repository_changes(srv, &set.own);
 		backup_settings_done(&b->set);
 		b->set = set;
 	}
@@ -228,6 +229,12 @@ static bool write_confs(struct server *srv, const struct backup_repository *repo
 	if (options != NULL && !srv->backup->files_written)
 		unlink(link);
 	return written;
+}
+
+json_t *backup_write_repository(
+	struct server *srv, const struct backup_repository *repo, const char *name)
+{
+	return write_confs(srv, repo, name) ? repository_of(srv, repo, name) : NULL;
 }
 
 /* Writes this member's settings to settings.json. The leader saves them in the repository. A

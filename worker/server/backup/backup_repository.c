@@ -1,5 +1,6 @@
 /* The DCS key /repository records the repository's location and its newest backup. This lets the
  * agent distinguish a lost repository from one that was never created. Worker process. */
+#include <unistd.h>
 
 #include "common/core/clock.h"
 #include "common/core/runfile.h"
@@ -10,6 +11,7 @@
 #include "worker/server/backup/backup.h"
 
 #define WRITE_AGAIN_MS 2000
+#define FORMER_CONF    "pgbackrest-former.conf"
 
 /* Returns the content of /repository, or NULL if the key is missing or outdated. The key survives a
  * new bootstrap or a manual pg_upgrade, and then describes the former cluster's backups. The system
@@ -96,6 +98,62 @@ void backup_repository_follow(struct server *srv)
 	if (backup_is_primary(srv) && b->seen.as_primary && b->seen.known &&
 		b->seen.settings_serial == srv->pg.settings_serial && b->seen.error[0] == '\0')
 		write_when_changed(srv);
+}
+
+void backup_repository_changes(struct server *srv, const struct backup_repository *coming)
+{
+	struct backup *b = srv->backup;
+	char was[REPOSITORY_PLACE_BYTES], now[REPOSITORY_PLACE_BYTES];
+	if (b->former.options == NULL && backup_configured(srv) && b->seen.as_primary) {
+		b->former = b->set.own;
+		json_incref(b->former.options);
+	}
+	place_of(&b->former, was);
+	place_of(coming, now);
+	if (str_eq(was, now)) {
+		json_decref(b->former.options);
+		b->former.options = NULL;
+	}
+}
+
+static void on_move_noted(struct host *h, const struct host_reply *r, void *arg)
+{
+	static const char *const suffixes[] = { "", BACKUP_MISREAD_SUFFIX, BACKUP_OPENS_SUFFIX };
+	struct server *srv = arg;
+	json_auto_t *doc = backup_response(srv, r->data, r->data_len, r->text);
+	char path[LIMIT_PATH];
+	(void)h;
+	srv->backup->former_job = 0;
+	/* The error is left out, because it may show a secret that the agent no longer knows. */
+	if (step_outcome_of(doc) != STEP_OK || json_object_get(doc, "note_error") != NULL)
+		log_warning("could not note in the former backup repository that it has ended: "
+			    "pgregent init --from-backup will not warn of that");
+	for (unsigned i = 0; i < ARRAY_LEN(suffixes); i++) {
+		if (str_format(path, sizeof(path), "%s/" FORMER_CONF "%s",
+			    srv->g->welcome.runtime_dir, suffixes[i]))
+			unlink(path);
+	}
+}
+
+/* It is tried once, because the usual reason for a move is that the repository is gone. */
+void backup_repository_note_move(struct server *srv)
+{
+	struct backup *b = srv->backup;
+	const struct cluster *c = srv->store->c;
+	char place[REPOSITORY_PLACE_BYTES] = "";
+	bool other_leads = !cluster_unlocked(c) && !str_eq(c->leader, srv->pg.name);
+	if (b->former.options == NULL || b->former_job != 0 ||
+		(!backup_is_primary(srv) && !other_leads))
+		return;
+	if (backup_configured(srv))
+		place_of(&b->set.own, place);
+	json_auto_t *options = json_pack("{s:o,s:s}", "former",
+		other_leads ? NULL : backup_write_repository(srv, &b->former, FORMER_CONF), "to",
+		place);
+	json_decref(b->former.options);
+	b->former.options = NULL;
+	if (options != NULL)
+		b->former_job = backup_job(srv, "note-move", NULL, options, on_move_noted, srv);
 }
 
 void backup_repository_replaced(struct server *srv)

@@ -1,11 +1,13 @@
 """Servers that write WAL without the leader key, and what the archive of a Backups rig has."""
 import glob
 import os
+import shutil
 import subprocess
 
 from basics.util import as_pg_user, program, wait_until
 from features.backup_rig import BOUND, Backups
 from members.cluster import Member
+from members.incidents import power_off
 
 
 def archived(b: Backups, prefix: str) -> list[str]:
@@ -38,3 +40,19 @@ def push(m: Member, path: str, gated: bool = True) -> subprocess.CompletedProces
     command = ([program("pgregent-backup"), "pgbackrest-archive-push", runtime_dir(m)] if gated else
                ["pgbackrest", "--config", runtime_dir(m) + "/pgbackrest.conf", "--stanza", "it", "archive-push"])
     return subprocess.run([*command, path], cwd=m.dir + "/data", text=True, capture_output=True, timeout=BOUND, **as_pg_user())
+
+
+def spoil_with_a_timeline(b: Backups, stray: Member) -> str:
+    """Leaves the member stopped and without data. Returns the history file, as it is in the archive now."""
+    b.ctl("pause", "--wait")
+    promote_by_hand(stray)
+    stray.sql("INSERT INTO probe VALUES (99)")
+    segment = complete_segment(stray)
+    for name in ("00000002.history", segment):
+        assert push(stray, "pg_wal/" + name, gated=False).returncode == 0
+    with open(stray.dir + "/data/pg_wal/00000002.history") as f:
+        text = f.read()
+    power_off(stray)
+    shutil.rmtree(stray.dir + "/data")
+    b.ctl("resume", "--wait")
+    return text
