@@ -14,7 +14,7 @@
 
 #define MB	    (INT64_C(1) << 20)
 #define SPARE_BYTES (128 * MB)
-#define STARTS_MS   1000 /* pg_upgrade starts and stops two more servers than its check */
+#define STARTS_MS   1300 /* the upgrade starts and stops three more servers than its check */
 
 /* ---- files ---- */
 
@@ -243,6 +243,8 @@ void step_check(struct job *j)
 	rehearsal_start(&k);
 	check_databases(&k);
 	check_space(&k);
+	if (k.leads)
+		check_owner_code(&k);
 	bool trial = k.leads && k.findings.errors == 0 &&
 		     !json_is_true(json_path(j->request, "options.skip_trial"));
 	int64_t restore_ms = trial ? check_restore(&k) : 0;

@@ -27,6 +27,7 @@ void check_archive(struct check *k); /* needs the scratch cluster, stopped */
 
 /* check_schema.c */
 void check_databases(struct check *k);
+void check_owner_code(struct check *k);
 /* Returns an estimate of pg_upgrade's dump and restore, or 0 if there is none. */
 int64_t check_restore(struct check *k);
 

@@ -6,6 +6,7 @@
 #include "common/core/clock.h"
 #include "common/ext/json.h"
 #include "worker/programs/pg_upgrade/check.h"
+#include "worker/programs/pg_upgrade/owner_code.h"
 
 /* Preserving OIDs and file names takes several more statements for each table and index. */
 #define BINARY_RESTORE_FACTOR 2
@@ -115,6 +116,31 @@ void check_databases(struct check *k)
 	PQfinish(scratch);
 }
 
+static bool report_owner_code(struct check *k, const struct owner_code *code)
+{
+	const char *sentence;
+	json_t *unused;
+	if (json_object_size(code->found) > 0)
+		report(k, LEVEL_ERROR,
+			"the upgrade would give code of ordinary roles the rights of a "
+			"superuser. " OWNER_CODE_ADVICE);
+	json_object_foreach(code->found, sentence, unused)
+	{
+		report(k, LEVEL_ERROR, "%s", sentence);
+	}
+	return json_object_size(code->found) > 0;
+}
+
+void check_owner_code(struct check *k)
+{
+	struct owner_code code = owner_code_of_server(k->local);
+	if (!report_owner_code(k, &code) && code.in_statistics && k->j->u.to >= 18)
+		report(k, LEVEL_WARNING,
+			"the planner statistics will be collected again instead of copied: the "
+			"copy would run an ordinary role's domain constraint as a superuser");
+	json_decref(code.found);
+}
+
 /* ---- the trial restore ---- */
 
 static void report_restore_errors(struct check *k, const struct buf *output)
@@ -171,30 +197,74 @@ static int64_t time_large_objects(struct check *k)
 	return LARGE_OBJECT_FACTOR * (clock_boot_ms() - began_ms) * k->large_objects / sample;
 }
 
-int64_t check_restore(struct check *k)
+/* Dumps with the given command, and restores into that database of the scratch cluster. */
+static bool copy_schema(
+	struct check *k, const char *const *dump, const char *from, const char *into)
 {
 	const struct job *j = k->j;
 	AUTO(buf) output = BUF_INIT(OUTPUT_MAX);
 	struct path file = path_of("%s/schema.sql", k->dir.s);
-	const char *const dump[] = { "pg_dumpall", "--schema-only", "--no-tablespaces",
-		"--no-role-passwords", "--no-subscriptions", "--no-sync", "--no-password",
-		"--lock-wait-timeout=60000", "--file", file.s, NULL };
+	const char *const common[] = { "--no-tablespaces", "--no-subscriptions", "--no-sync",
+		"--no-password", "--lock-wait-timeout=60000", "--file", file.s, NULL };
 	const char *const restore[] = { "psql", "--no-psqlrc", "--quiet", "--output=/dev/null",
 		"--file", file.s, "--host", j->sockets.s, "--port", PRIVATE_PORT, "--dbname",
 		"sslmode=disable gssencmode=disable channel_binding=disable", NULL };
-	if (!dump_has_locks(k))
-		return 0;
-	int64_t large_objects_ms = time_large_objects(k), began_ms = clock_boot_ms();
+	size_t count = 0;
+	while (dump[count] != NULL)
+		count++;
+	AUTO_FREE const char **argv = process_arguments(dump, count, common);
 	sql_export(k->local);
-	if (!process_run(j, j->new_bin.s, dump, &output)) {
+	if (setenv("PGDATABASE", from, 1) < 0)
+		fail("could not set PGDATABASE: %m");
+	if (!process_run(j, j->new_bin.s, argv, &output)) {
 		report(k, LEVEL_ERROR,
 			"could not dump the schema, as pg_upgrade will have to: %.700s",
 			output_cause(&output));
-		return 0;
+		return false;
 	}
 	sql_export(k->scratch_words);
+	if (setenv("PGDATABASE", into, 1) < 0)
+		fail("could not set PGDATABASE: %m");
 	if (!process_run(j, j->new_bin.s, restore, &output))
 		report(k, LEVEL_ERROR, "could not run the trial restore: %s", output_end(&output));
 	report_restore_errors(k, &output);
+	return k->findings.errors == 0;
+}
+
+/* The dump has the snapshot of a search, so it lacks what an owner creates after that. */
+static bool copy_database(struct check *k, const char *name)
+{
+	bool exists = str_eq(name, "postgres") || str_eq(name, "template1");
+	json_auto_t *found = json_object();
+	struct owner_code code = { .found = found };
+	PGconn *conn = sql_connect(k->local, name);
+	PGresult *rows = sql_rows(
+		conn, "BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT pg_export_snapshot()");
+	const char *const dump[] = { "pg_dump", "--schema-only", "--snapshot",
+		PQgetvalue(rows, 0, 0), exists ? NULL : "--create", NULL };
+	owner_code_find(conn, &code);
+	bool copied = !report_owner_code(k, &code) &&
+		      copy_schema(k, dump, name, exists ? name : "postgres");
+	PQclear(rows);
+	PQfinish(conn);
+	return copied;
+}
+
+int64_t check_restore(struct check *k)
+{
+	const char *const roles[] = { "pg_dumpall", "--globals-only", "--no-role-passwords", NULL };
+	json_auto_t *databases = sql_databases(k->j);
+	json_t *name;
+	size_t i;
+	if (!dump_has_locks(k))
+		return 0;
+	int64_t large_objects_ms = time_large_objects(k), began_ms = clock_boot_ms();
+	if (!copy_schema(k, roles, "postgres", "postgres"))
+		return 0;
+	json_array_foreach(databases, i, name)
+	{
+		if (!copy_database(k, json_string_value(name)))
+			return 0;
+	}
 	return BINARY_RESTORE_FACTOR * (clock_boot_ms() - began_ms) + large_objects_ms;
 }

@@ -62,6 +62,8 @@ void step_respond(const char *outcome, const char *error)
 		files_remove(path_of("%s/check", j->work.s).s);
 	if (self.step != NULL && self.step->run == step_check)
 		rmdir(j->work.s);
+	if (runs)
+		cluster_stop_search(j);
 	/* The supervisor runs that step in place of a postmaster, whose output is the log. */
 	if (runs && error[0] != '\0')
 		fprintf(stderr, "pgregent-pgupgrade: %s\n", error);

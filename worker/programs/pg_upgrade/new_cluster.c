@@ -10,7 +10,7 @@
 
 #include "common/core/clock.h"
 #include "common/ext/json.h"
-#include "worker/programs/pg_upgrade/upgrade.h"
+#include "worker/programs/pg_upgrade/owner_code.h"
 
 #define JOBS_MAX	 8
 #define AUTOVACUUM_SLOTS 16 /* PostgreSQL's default from 18 on */
@@ -210,7 +210,9 @@ static bool pg_upgrade(
 		"--old-options", options.s, "--old-options", old_locks.s, "--new-options",
 		new_locks.s, "--username", json_path_str(old, "user"), "--socketdir", j->sockets.s,
 		"--old-port", port, "--new-port", str_eq(port, "50433") ? "50434" : "50433",
-		"--jobs", jobs.s, check ? "--check" : "--no-sync", NULL };
+		"--jobs", jobs.s, check ? "--check" : "--no-sync",
+		json_is_true(json_object_get(old, "no_statistics")) ? "--no-statistics" : NULL,
+		NULL };
 	bool ok = process_run(j, j->new_bin.s, argv, &output);
 	if (!ok)
 		explain_failure(&output, dir, why);
@@ -242,6 +244,9 @@ void step_prepare(struct job *j)
 	if (json_array_size(taken) > 0)
 		fail("%s/%s exists already", j->data.s,
 			json_string_value(json_array_get(taken, 0)));
+	struct owner_code code = owner_code_of_server(json_object_get(j->request, "local"));
+	owner_code_refuse(&code);
+	json_decref(code.found);
 	files_make_dir(j->work.s, 0700);
 	bool outside = data_wal_dir(j, &wal);
 	cluster_create(j, old, j->other.s, outside ? wal.s : NULL);
@@ -277,6 +282,49 @@ void step_result(struct job *j)
 	json_object_update(j->response, result);
 }
 
+static struct path search_log(const struct job *j)
+{
+	return path_of("%s/search.log", j->work.s);
+}
+
+/* The log exists for as long as the server may run. */
+void cluster_stop_search(const struct job *j)
+{
+	AUTO(buf) output = BUF_INIT(OUTPUT_MAX);
+	const char *const argv[] = { "pg_ctl", "stop", "--wait", "--timeout=86400", "--pgdata",
+		j->data.s, NULL };
+	if (j->old_bin.s[0] == '\0' || !files_exist(search_log(j).s))
+		return;
+	(void)process_run(j, j->old_bin.s, argv, &output);
+	files_remove(search_log(j).s);
+}
+
+/* An owner can change the schema until the shutdown. So the search that decides runs on the old
+ * server as pg_upgrade starts it, which no client can reach. */
+static void search_stopped_cluster(const struct job *j, json_t *old)
+{
+	AUTO(buf) output = BUF_INIT(OUTPUT_MAX);
+	struct path log = search_log(j);
+	struct path options = path_of("-b -p " PRIVATE_PORT " -c listen_addresses='' -c "
+				      "unix_socket_directories='%s' %s",
+		j->sockets.s, old_options(j, j->other.s).s);
+	const char *const argv[] = { "pg_ctl", "start", "--wait", "--timeout=86400", "--pgdata",
+		j->data.s, "--log", log.s, "--options", options.s, NULL };
+	json_auto_t *words = json_pack("{s:s,s:s,s:s,s:s}", "host", j->sockets.s, "port",
+		PRIVATE_PORT, "user", json_path_str(old, "user"), "dbname", "template1");
+	if (!process_run(j, j->old_bin.s, argv, &output)) {
+		if (files_exist(log.s))
+			files_read_end(log.s, &output);
+		fail("could not start PostgreSQL %d: %s", (int)j->u.from, output_end(&output));
+	}
+	struct owner_code code = owner_code_of_server(words);
+	cluster_stop_search(j);
+	owner_code_refuse(&code);
+	json_decref(code.found);
+	json_object_set_new(
+		old, "no_statistics", json_boolean(code.in_statistics && j->u.to >= 18));
+}
+
 void step_run(struct job *j)
 {
 	AUTO(buf) why = BUF_INIT(CONFIG_MAX);
@@ -298,6 +346,7 @@ void step_run(struct job *j)
 	files_make_dir(j->sockets.s, 0700);
 	struct old_files *files = pack_list_old(j);
 	int64_t began_ms = clock_boot_ms();
+	search_stopped_cluster(j, old);
 	if (!pg_upgrade(j, old, j->other.s, false, &why))
 		fail("pg_upgrade failed: %s", buf_str(&why));
 	json_object_set_new(j->response, "upgrade_ms", json_integer(clock_boot_ms() - began_ms));

@@ -33,6 +33,8 @@ void cluster_create(const struct job *j, const json_t *old, const char *dir, con
 enum verdict { VERDICT_GOOD, VERDICT_BAD, VERDICT_NO_LOGIN };
 enum verdict cluster_check(
 	const struct job *j, const json_t *old, const char *dir, struct buf *why);
+void cluster_stop_search(
+	const struct job *j); /* stops the old server, if step_run has it running */
 void step_prepare(struct job *j);
 void step_run(struct job *j);
 void step_result(struct job *j);

@@ -65,9 +65,9 @@ int64_t sql_number(PGconn *conn, const char *query)
 	return n;
 }
 
-json_t *sql_databases(const struct job *j)
+json_t *sql_databases_of(const json_t *words)
 {
-	PGconn *conn = sql_connect(json_object_get(j->request, "local"), NULL);
+	PGconn *conn = sql_connect(words, NULL);
 	PGresult *rows = sql_rows(conn, "SELECT datname FROM pg_database "
 					"WHERE datallowconn AND datconnlimit <> -2 ORDER BY 1");
 	json_t *names = json_array();
@@ -76,6 +76,11 @@ json_t *sql_databases(const struct job *j)
 	PQclear(rows);
 	PQfinish(conn);
 	return names;
+}
+
+json_t *sql_databases(const struct job *j)
+{
+	return sql_databases_of(json_object_get(j->request, "local"));
 }
 
 void sql_export(const json_t *words)

@@ -67,7 +67,8 @@ PGconn *sql_try_connect(const json_t *words, const char *dbname); /* check PQsta
 PGconn *sql_connect(const json_t *words, const char *dbname);
 PGresult *sql_rows(PGconn *conn, const char *query);
 int64_t sql_number(PGconn *conn, const char *query); /* the first value of the result */
-json_t *sql_databases(const struct job *j);
+json_t *sql_databases_of(const json_t *words);
+json_t *sql_databases(const struct job *j); /* of the local server */
 /* Exports connection parameters as environment variables, such as PGHOST, for child programs. */
 void sql_export(const json_t *words);
 /* Connects to the leader as a user who may read its files. Returns NULL and sets `why` on
