@@ -1,181 +1,16 @@
-"""protect_commits: no client is told of a commit, or sees one, that a failover then loses.
-PGREGENT_ROUNDS is the number of failovers in the first test."""
-import contextlib
-import itertools
+"""protect_commits: no client is told of a commit, or sees one, that a failover then loses."""
 import os
-import signal
-import threading
 import time
 
 import psycopg2
+import psycopg2.extras
 import pytest
 
-from basics.util import freeze, pg_bin, wait_until
+from basics.util import pg_bin, wait_until
 from features.commit_module import finds_module
+from features.protected_cluster import REFUSAL, ask, crash, cut_off, finish_login, own, protected, refusal, run_aside, settle, slow_login, waiting
 from members.cluster import Cluster
-from members.incidents import BOUND, aside, connect, disconnect, edit_file, pid_of, power_off, reconfigure, settings, start, stop
-from members.sync_key import wait_promise
-
-ROUNDS = int(os.environ.get("PGREGENT_ROUNDS", "2"))
-REFUSAL = "the database system is not yet accepting connections"
-PARAMETERS = {"max_prepared_transactions": 25, "max_connections": 40, "log_min_messages": "error"}
-
-
-def protected(make, n, protect=True, strict=True):
-    c, op = start(make, n, protect_commits=protect, synchronous_mode="quorum", postgresql=settings({**PARAMETERS, **finds_module()}))
-    op.edit("--set", f"synchronous_mode_strict={strict}")
-    settle(c).sql("CREATE TABLE t (id bigint PRIMARY KEY)", timeout=30)
-    return c, op
-
-
-def settle(c):
-    leader = c.wait_leader(BOUND)
-    c.wait_followed(leader, BOUND)
-    wait_promise(c, [m.name for m in c.others(leader)], len(c.members) - 2, bound=BOUND)
-    return leader
-
-
-@contextlib.contextmanager
-def cut_off(leader, standbys):
-    """A stopped postmaster starts no new WAL receiver."""
-    postmasters = [m.postmaster() for m in standbys]
-    for m, pid in zip(standbys, postmasters):
-        freeze(pid)
-        disconnect(leader, m)
-    try:
-        yield
-    finally:
-        for pid in postmasters:
-            os.kill(pid, signal.SIGCONT)
-
-
-def own(m, sql):
-    with contextlib.closing(connect(m, application_name="pgregent test")) as session, session.cursor() as cursor:
-        cursor.execute(sql)
-        return cursor.fetchall()
-
-
-def ask(m, sql):
-    """One value; None while the server does not answer."""
-    with contextlib.suppress(psycopg2.OperationalError, IndexError):
-        return own(m, sql)[0][0]
-
-
-def refusal(m):
-    try:
-        connect(m).close()
-        return ""
-    except psycopg2.OperationalError as e:
-        return str(e)
-
-
-def crash(m, kind):
-    """Returns when the server is a primary again."""
-    checkpointer = ask(m, "SELECT pid FROM pg_stat_activity WHERE backend_type = 'checkpointer'")
-    os.kill(m.postmaster() if kind == "postmaster" else checkpointer, signal.SIGKILL)
-    wait_until(lambda: ask(m, f"SELECT NOT pg_is_in_recovery() FROM pg_stat_activity WHERE backend_type = 'checkpointer' AND pid <> {checkpointer}"),
-               BOUND, "the primary has restarted", 0.1)
-
-
-class Application:
-    """Writers that give each attempt 100 ms and retry, and a reader."""
-
-    def __init__(self, m, ids):
-        self.m, self.ids, self.acknowledged, self.seen, self.interrupted = m, ids, set(), set(), 0
-        self.ended = threading.Event()
-        self.threads = [aside(self.write, how, two_phase) for how in ("cancel", "terminate") for two_phase in (False, True)] + [aside(self.read)]
-
-    def interrupt(self, session, pid, how):
-        with contextlib.suppress(psycopg2.Error):
-            session.cancel() if how == "cancel" else own(self.m, f"SELECT pg_terminate_backend({pid})")
-            self.interrupted += 1
-
-    def attempt(self, statements, how):
-        with contextlib.closing(connect(self.m)) as session, session.cursor() as cursor:
-            for statement in statements:
-                deadline = threading.Timer(0.1, self.interrupt, (session, session.get_backend_pid(), how))
-                deadline.start()
-                try:
-                    cursor.execute(statement)
-                finally:
-                    deadline.cancel()
-                    deadline.join()
-
-    def write(self, how, two_phase):
-        row = next(self.ids)
-        while not self.ended.wait(0.02):
-            insert = f"INSERT INTO t VALUES ({row}) ON CONFLICT DO NOTHING"
-            with contextlib.suppress(psycopg2.Error):
-                self.attempt([f"BEGIN; {insert}; PREPARE TRANSACTION '{row}'", f"COMMIT PREPARED '{row}'"] if two_phase else [insert], how)
-                self.acknowledged.add(row)
-            if two_phase or row in self.acknowledged:
-                row = next(self.ids)
-
-    def read(self):
-        while not self.ended.wait(0.02):
-            with contextlib.suppress(psycopg2.Error), contextlib.closing(connect(self.m)) as session, session.cursor() as cursor:
-                while not self.ended.is_set():
-                    cursor.execute("SELECT id FROM t ORDER BY id DESC LIMIT 50")
-                    self.seen.update(row for row, in cursor)
-                    time.sleep(0.002)
-
-    def end(self):
-        self.ended.set()
-        for thread in self.threads:
-            thread.join(BOUND)
-
-
-def lose_leader(c, ids, kind):
-    """The acknowledged and the seen rows that the next leader lacks."""
-    old = settle(c)
-    app = Application(old, ids)
-    wait_until(lambda: len(app.acknowledged) >= 8 and app.seen, BOUND, "the application works")
-    before = app.interrupted
-    with cut_off(old, c.others(old)):
-        wait_until(lambda: app.interrupted >= before + 3, BOUND, "the writers have given up")
-        time.sleep(0.3)  # for the retries and the reader
-        crash(old, kind)
-        time.sleep(0.5)
-        power_off(old)
-    app.end()
-    new = c.wait_leader(BOUND, but=old)
-    kept = {row for row, in own(new, "SELECT id FROM t")}
-    old.start()
-    settle(c)
-    for gid, in own(new, "SELECT gid FROM pg_prepared_xacts"):
-        new.sql(f"ROLLBACK PREPARED '{gid}'", timeout=30)
-    return app.acknowledged - kept, app.seen - kept
-
-
-def test_nothing_that_was_acknowledged_or_seen_is_lost(make):
-    (c, _), ids = protected(make, 3), itertools.count()
-    for number in range(ROUNDS):
-        assert lose_leader(c, ids, ("postmaster", "backend")[number % 2]) == (set(), set()), f"in round {number}"
-
-
-def test_without_the_option_such_rows_are_lost(make):
-    c, _ = protected(make, 3, protect=False)
-    acknowledged, seen = lose_leader(c, itertools.count(), "postmaster")
-    assert acknowledged and seen
-
-
-def waiting(m):
-    return [pid for pid, in own(m, "SELECT pid FROM pg_stat_activity WHERE wait_event = 'SyncRep'")]
-
-
-def run_aside(m, *statements):
-    """The list gets "done" or the error."""
-    session, outcome = connect(m), []
-
-    def run():
-        try:
-            for statement in statements:
-                session.cursor().execute(statement)
-            outcome.append("done")
-        except psycopg2.Error as e:
-            outcome.append(str(e))
-    aside(run)
-    return outcome
+from members.incidents import BOUND, connect, edit_file, pid_of, power_off, reconfigure, settings, start, stop
 
 
 def test_an_interrupted_commit_waits_and_the_interruption_follows_it(make):
@@ -196,6 +31,50 @@ def test_an_interrupted_commit_waits_and_the_interruption_follows_it(make):
     wait_until(lambda: all(cancelled) and timed_out and terminated, BOUND, "the standby ends all waits")
     assert cancelled == [["done"], ["done"]] and "statement timeout" in timed_out[0] and terminated != ["done"]
     assert n0.sql("SELECT count(*) FROM t") == [(4,)]
+
+
+SLOW = """CREATE TABLE slow (seconds float); CREATE TABLE once (id int UNIQUE DEFERRABLE INITIALLY DEFERRED);
+    CREATE FUNCTION sleeps() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(NEW.seconds); RETURN NULL; END';
+    CREATE CONSTRAINT TRIGGER sleeps AFTER INSERT ON slow INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION sleeps()"""
+SLEEP = "SELECT pg_sleep(600)"
+# Each ends in a sleep. The statements with an exclamation mark fail.
+NO_WAITING_COMMIT = [
+    ["BEGIN", "SAVEPOINT s", "!COMMIT PREPARED 'x'", "ROLLBACK TO s", SLEEP],
+    ["BEGIN", "SAVEPOINT s", "!ROLLBACK PREPARED 'x'", "ROLLBACK TO s", SLEEP],
+    ["!COMMIT PREPARED 'x'", "BEGIN", SLEEP],
+    ["INSERT INTO slow VALUES (600)"],
+    ["BEGIN", "INSERT INTO slow VALUES (600)", "PREPARE TRANSACTION 'slow'"],
+    ["!INSERT INTO once VALUES (1), (1)", SLEEP],
+    ["BEGIN", "CREATE TEMP TABLE temporary ()", "SAVEPOINT s", "!PREPARE TRANSACTION 'temporary'", SLEEP],
+    ["BEGIN", "INSERT INTO slow VALUES (0)", "DECLARE c CURSOR WITH HOLD FOR " + SLEEP, "COMMIT"],
+    ["DO 'BEGIN INSERT INTO slow VALUES (0); COMMIT; PERFORM pg_sleep(600); END'"],
+    ["DO 'BEGIN INSERT INTO slow VALUES (0); COMMIT; INSERT INTO slow VALUES (600); COMMIT; END'"],
+    ["DO 'BEGIN INSERT INTO slow VALUES (0); COMMIT; EXCEPTION WHEN OTHERS THEN PERFORM pg_sleep(600); END'"],
+]
+
+
+def test_only_a_waiting_commit_is_protected(make):
+    c, _ = protected(make, 2)
+    n0, n1 = c.members
+    n0.sql(SLOW, timeout=30)
+
+    def interrupt(statements, wait, function):
+        outcome = run_aside(n0, *statements)
+        pid = wait_until(lambda: ask(n0, f"SELECT pid FROM pg_stat_activity WHERE {wait}"), BOUND, lambda: f"{wait} in {statements}: {outcome}")
+        own(n0, f"SELECT {function}({pid})")
+        wait_until(lambda: outcome, 30, f"{function} ends {statements}")
+        assert outcome != ["done"]
+    for function in ("pg_cancel_backend", "pg_terminate_backend"):
+        for statements in NO_WAITING_COMMIT:
+            interrupt(statements, "wait_event = 'PgSleep'", function)
+    # A commit with NOTIFY first takes a lock, which another such commit keeps while it waits.
+    with cut_off(n0, [n1]):
+        first = run_aside(n0, "INSERT INTO t VALUES (1); NOTIFY changed")
+        wait_until(lambda: waiting(n0), BOUND, "the first commit waits")
+        for function in ("pg_cancel_backend", "pg_terminate_backend"):
+            interrupt(["INSERT INTO t VALUES (2); NOTIFY changed"], "wait_event_type = 'Lock'", function)
+    assert wait_until(lambda: first, BOUND, "the standby ends the wait") == ["done"]
+    assert n0.sql("SELECT id FROM t") == [(1,)]
 
 
 def test_a_waiting_commit_does_not_hold_up_a_shutdown(make):
@@ -255,6 +134,54 @@ def test_a_former_primary_refuses_clients_as_a_standby_and_a_replica_does_not(ma
     assert settle(c) is n1
     wait_until(lambda: not refusal(n0) and n0.status("/replica")[0] == 200, BOUND, "the former primary serves as a replica")
     assert pid_of(n0, "walreceiver") and not os.path.exists(n0.dir + "/data/pgregent_commits.unconfirmed")
+
+
+def test_a_process_with_old_settings_does_not_open_admission(make):
+    c, _ = protected(make, 2)
+    n0, n1 = c.members
+    for m in (n1, n0):
+        reconfigure(m, "tags: {}", "tags: {nofailover: true}")
+        stop(m)
+    n0.start()
+    wait_until(lambda: ask(n0, "SHOW synchronous_standby_names") == "", BOUND, "the former primary runs as a standby")
+    logins = [slow_login(n0), slow_login(n0, application_name="pgregent test")]
+    long_statement = run_aside(n0, """DO $$ BEGIN WHILE pg_is_in_recovery() LOOP PERFORM pg_sleep(0.05); END LOOP;
+        ASSERT current_setting('synchronous_standby_names') = '' AND current_setting('pgregent_commits.admits_clients') = 'off'; END $$""",
+                               application_name="pgregent test")
+    wait_until(lambda: ask(n0, "SELECT pid FROM pg_stat_activity WHERE wait_event = 'PgSleep'"), BOUND, "the statement runs")
+    reconfigure(n0, "{nofailover: true}", "{}")
+    wait_until(lambda: ask(n0, "SELECT NOT pg_is_in_recovery()"), BOUND, "it is promoted")
+    assert REFUSAL in finish_login(logins[0]) and not finish_login(logins[1])
+    assert wait_until(lambda: long_statement, BOUND, "the statement ends") == ["done"] and REFUSAL in refusal(n0)
+    n1.start()
+    wait_until(lambda: not refusal(n0), BOUND, "clients are admitted")
+
+
+def test_a_promoted_standby_shows_nothing_until_the_required_standbys_have_its_wal(make):
+    c, _ = protected(make, 3, count=2)
+    n0, n1, n2 = c.members
+    script = f"{pg_bin('psql')} -h 127.0.0.1 -p {n1.pg} -U postgres -Atc 'SELECT pg_is_in_recovery()' -o {n1.dir}/called"
+    n1.put("callback", script)
+    reconfigure(n1, "  basebackup:\n", f"  callbacks:\n    on_role_change: sh {n1.dir}/callback\n  basebackup:\n")
+    impatient, copying, patient = (connect(n1) for _ in range(3))
+    with cut_off(n0, [n2]):
+        run_aside(n0, "INSERT INTO t VALUES (1)")
+        wait_until(lambda: ask(n1, "SELECT count(*) FROM t"), BOUND, "only one standby has the commit")
+        power_off(n0)
+        wait_until(lambda: ask(n1, "SELECT NOT pg_is_in_recovery()"), BOUND, "that standby is promoted")
+        assert REFUSAL in refusal(n1)
+        assert REFUSAL in refusal(n1, connection_factory=psycopg2.extras.LogicalReplicationConnection)
+        assert not refusal(n1, connection_factory=psycopg2.extras.PhysicalReplicationConnection)
+        with pytest.raises(psycopg2.errors.QueryCanceled):
+            copying.cursor().execute("SET statement_timeout = 300; COPY t TO '/dev/null'")
+        with pytest.raises(psycopg2.errors.CannotConnectNow, match="not yet accepting statements"):
+            impatient.cursor().execute("SELECT * FROM t")
+        wait_until(lambda: os.path.exists(n1.dir + "/called") and open(n1.dir + "/called").read() == "f\n", BOUND, "the callback is admitted")
+        outcome = run_aside(n1, "SELECT * FROM t", session=patient)
+        wait_until(lambda: ask(n1, "SELECT pid FROM pg_stat_activity WHERE wait_event = 'Extension'"), BOUND, "the statement waits")
+    assert wait_until(lambda: outcome, BOUND, "the other standby ends the wait") == ["done"]
+    assert not refusal(n1)
+    impatient.cursor().execute("SELECT * FROM t")
 
 
 def test_post_bootstrap_is_admitted_in_strict_mode(work):

@@ -74,6 +74,9 @@ void control_callback(struct pgctx *p, const char *event, enum pg_role role)
 		host_cmd_arg(&cmd, event);
 		host_cmd_arg(&cmd, pg_role_word(role == PG_ROLE_PROMOTED ? PG_ROLE_PRIMARY : role));
 		host_cmd_arg(&cmd, p->scope);
+		/* The server still refuses applications just after a start or a promotion. */
+		if (p->set->protect_commits)
+			host_cmd_env(&cmd, "PGAPPNAME", "pgregent callback");
 		*lane = host_job(p->h, event, &cmd, NULL, JOB_LOG_OUTPUT, 0, 0,
 			reload ? on_reload_end : on_end, p);
 	}

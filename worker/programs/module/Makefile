@@ -1,6 +1,6 @@
 # The server module pgregent_commits, built with PGXS. The top-level targets module and install-module call this file.
 MODULE_big := pgregent_commits
-OBJS       := main.o admission.o commit_wait.o
+OBJS       := main.o admission.o commit_wait.o gate.o
 PGFILEDESC := "pgregent_commits - shows no commit that the synchronous standbys lack"
 
 here        := $(dir $(abspath $(firstword $(MAKEFILE_LIST))))

@@ -1,14 +1,10 @@
-/* A former primary may have commits that no standby has, and recovery makes them visible. So after
- * each start or crash it admits applications only once other servers have the end of its WAL:
- *
- * - as a primary, when the standbys that a commit would wait for have flushed that WAL;
- * - as a standby, when its upstream has that WAL, or when it has replayed onto a later timeline.
- *
- * The state is in shared memory, which the postmaster creates again after the crash of a backend.
- */
+/* Decides whether the server admits applications. README.md has the states, and who may change
+ * each. The state is in shared memory, which the postmaster creates again after the crash of a
+ * backend. gate.c enforces the decision. */
 #include <postgres.h>
 
 #include <fcntl.h>
+#include <signal.h>
 #include <unistd.h>
 
 #include <access/xlog.h>
@@ -17,12 +13,12 @@
 #endif
 #include <catalog/pg_control.h>
 #include <common/controldata_utils.h>
-#include <libpq/auth.h>
 #include <miscadmin.h>
 #include <port/atomics.h>
+#include <postmaster/interrupt.h>
 #include <replication/syncrep.h>
 #include <replication/walreceiver.h>
-#include <replication/walsender.h>
+#include <replication/walsender_private.h>
 #include <storage/fd.h>
 #include <storage/ipc.h>
 #include <storage/lwlock.h>
@@ -36,15 +32,16 @@
  * that it wrote the end of its WAL itself. */
 #define UNCONFIRMED_FILE "pgregent_commits.unconfirmed"
 
+enum admission_state { CLOSED, OPEN_AS_STANDBY, OPEN_AS_PRIMARY };
+
 struct admission {
-	pg_atomic_uint32 admits;
+	pg_atomic_uint32 state;
 	pg_atomic_uint64 end_lsn; /* of a primary, when it was first asked; 0 = not yet */
 	TimeLineID start_timeline;
 };
 
 static struct admission *admission;
 static bool admits_setting; /* never read: the setting has a show hook */
-static ClientAuthentication_hook_type next_authentication;
 static shmem_startup_hook_type next_shmem_startup;
 
 static bool was_primary(const ControlFileData *control)
@@ -96,7 +93,7 @@ static void start_admission(void)
 	else if (!checksum_ok || was_primary(control))
 		record_unconfirmed();
 	bool confirmed = copied || (!was_primary(control) && !exists(UNCONFIRMED_FILE));
-	pg_atomic_init_u32(&admission->admits, confirmed);
+	pg_atomic_init_u32(&admission->state, confirmed ? OPEN_AS_STANDBY : CLOSED);
 	pg_atomic_init_u64(&admission->end_lsn, InvalidXLogRecPtr);
 	admission->start_timeline =
 		Max(control->checkPointCopy.ThisTimeLineID, control->minRecoveryPointTLI);
@@ -128,14 +125,40 @@ static XLogRecPtr end_of_wal(void)
 										       : recorded;
 }
 
-/* The agent removes a standby from /sync before it removes it from synchronous_standby_names. */
+/* The agent has the postmaster reload synchronous_standby_names before a promotion, and the
+ * postmaster signals all its children before it passes the promotion on. But a backend acts on that
+ * signal only between two commands, and blocks it early in a login. A background worker may ignore
+ * it, and a parallel worker has the settings of its leader. */
+static bool has_current_settings(void)
+{
+	sigset_t blocked;
+	return MyBackendType == B_BACKEND && sigpending(&blocked) == 0 &&
+	       !sigismember(&blocked, SIGHUP) && !ConfigReloadPending;
+}
+
+/* The WAL senders advance this LSN, by their own settings, to end the waits of commits. */
+static XLogRecPtr acknowledged_lsn(void)
+{
+	LWLockAcquire(SyncRepLock, LW_SHARED);
+	XLogRecPtr lsn = WalSndCtl->lsn[SYNC_REP_WAIT_FLUSH];
+	LWLockRelease(SyncRepLock);
+	return lsn;
+}
+
+/* The acknowledged LSN moves only with a standby's next message, which can take 10 s on an idle
+ * server. The agent removes a standby from /sync before it removes it from
+ * synchronous_standby_names. */
 static bool standbys_have_wal(void)
 {
 	SyncRepStandbyData *standbys;
 	int confirming = 0;
+	XLogRecPtr end_lsn = end_of_wal();
+	if (acknowledged_lsn() >= end_lsn)
+		return true;
+	if (!has_current_settings())
+		return false;
 	if (SyncRepConfig == NULL)
 		return true;
-	XLogRecPtr end_lsn = end_of_wal();
 	int count = SyncRepGetCandidateStandbys(&standbys);
 	for (int i = 0; i < count; i++)
 		confirming += standbys[i].flush >= end_lsn;
@@ -143,42 +166,32 @@ static bool standbys_have_wal(void)
 	return confirming >= SyncRepConfig->num_sync;
 }
 
-static bool admits_clients(void)
+/* The state only rises, also if a process has decided as a standby just before a promotion. */
+static void open_admission(uint32 state)
 {
-	if (pg_atomic_read_u32(&admission->admits))
-		return true;
-	if (!(RecoveryInProgress() ? upstream_has_wal() : standbys_have_wal()))
-		return false;
+	uint32 before = CLOSED;
 	(void)unlink(UNCONFIRMED_FILE);
-	pg_atomic_write_u32(&admission->admits, true);
+	if (state == OPEN_AS_PRIMARY)
+		pg_atomic_write_u32(&admission->state, state);
+	else
+		(void)pg_atomic_compare_exchange_u32(&admission->state, &before, state);
+}
+
+/* No code of the module runs at a promotion. It closes admission by raising the needed state. */
+bool admission_is_open(void)
+{
+	uint32 needed = RecoveryInProgress() ? OPEN_AS_STANDBY : OPEN_AS_PRIMARY;
+	if (pg_atomic_read_u32(&admission->state) >= needed)
+		return true;
+	if (!(needed == OPEN_AS_STANDBY ? upstream_has_wal() : standbys_have_wal()))
+		return false;
+	open_admission(needed);
 	return true;
 }
 
 static const char *show_admits_clients(void)
 {
-	return admission != NULL && admits_clients() ? "on" : "off";
-}
-
-/* The agent and the standbys must get in, because they end this state. The name is no secret, and
- * need not be: this check protects applications, not data. */
-static bool is_application(const Port *port)
-{
-	const char *name = port->application_name != NULL ? port->application_name : "";
-	return !am_walsender && strncmp(name, "Patroni", 7) != 0 &&
-	       strncmp(name, "pgregent", 8) != 0 && strncmp(name, "pgBackRest", 10) != 0;
-}
-
-/* This error, before the end of the authentication, makes a client try its next host. */
-static void check_client(Port *port, int status)
-{
-	if (next_authentication != NULL)
-		next_authentication(port, status);
-	if (status == STATUS_OK && !admits_clients() && is_application(port))
-		ereport(FATAL,
-			(errcode(ERRCODE_CANNOT_CONNECT_NOW),
-				errmsg("the database system is not yet accepting connections"),
-				errdetail("This server may have commits that its synchronous "
-					  "standbys lack.")));
+	return admission != NULL && admission_is_open() ? "on" : "off";
 }
 
 #if PG_VERSION_NUM >= 150000
@@ -206,6 +219,4 @@ void admission_init(void)
 #endif
 	next_shmem_startup = shmem_startup_hook;
 	shmem_startup_hook = start_admission;
-	next_authentication = ClientAuthentication_hook;
-	ClientAuthentication_hook = check_client;
 }

@@ -3,8 +3,9 @@
  * the session (SIGTERM), and when the postmaster dies. It has no hook there, so this file keeps
  * those three events from the backend until the commit has finished.
  *
- * A fast shutdown is the exception. Its SIGTERM is passed on after SHUTDOWN_GRACE_MS. By then every
- * other session has been terminated too, so none can read the commit. */
+ * There are two exceptions. A commit that still waits for a lock has written no commit record, and
+ * can be aborted. And the SIGTERM of a fast shutdown is passed on after SHUTDOWN_RETRIES. By then
+ * every other session has been terminated too, so none can read the commit. */
 #include <postgres.h>
 
 #include <fcntl.h>
@@ -16,35 +17,37 @@
 #include <access/xact.h>
 #include <miscadmin.h>
 #include <postmaster/postmaster.h>
+#include <storage/proc.h>
 #include <tcop/utility.h>
 #include <utils/guc.h>
 #include <utils/pidfile.h>
+#include <utils/wait_event.h>
 
 #include "worker/programs/module/module.h"
 
-#define SHUTDOWN_GRACE_MS 500
+#define RETRY_MS	 100
+#define SHUTDOWN_RETRIES 5
+#define WAIT_CLASS_MASK	 0xFF000000U
 
 struct deferred_signal {
 	struct sigaction handler; /* PostgreSQL's */
+	timer_t retry_timer;	  /* sends the signal again while it is pending */
 	volatile sig_atomic_t pending;
+	volatile sig_atomic_t retries_left; /* until it is passed on in any case; 0 = no limit */
 };
 
 static struct deferred_signal cancel, terminate;
 static volatile sig_atomic_t committing;
 static bool backend_is_prepared, has_citus;
 static int utility_depth; /* above 0 in a procedure, or another statement that commits by itself */
-static timer_t shutdown_timer;
-static int open_pipe[2]; /* is never written, and each process keeps both ends */
+static int open_pipe[2];  /* is never written, and each process keeps both ends */
 static int postmaster_fd;
 static ProcessUtility_hook_type next_utility;
 
-/* The postmaster also signals a background worker that is to stop alone. This runs in a signal
- * handler. */
-static bool is_shutdown(const siginfo_t *info)
+/* This also runs in a signal handler. */
+bool postmaster_is_stopping(void)
 {
 	char text[4096];
-	if (info->si_pid != PostmasterPid || MyBackendType != B_BG_WORKER)
-		return info->si_pid == PostmasterPid;
 	int fd = open("postmaster.pid", O_RDONLY | O_CLOEXEC);
 	ssize_t length = fd >= 0 ? read(fd, text, sizeof(text) - 1) : -1;
 	if (fd >= 0)
@@ -53,21 +56,66 @@ static bool is_shutdown(const siginfo_t *info)
 	return length <= 0 || strstr(text, "\n" PM_STATUS_STOPPING) != NULL;
 }
 
+/* The postmaster also signals a background worker that is to stop alone. */
+static bool is_shutdown(int number, const siginfo_t *info)
+{
+	return number == SIGTERM && info->si_code == SI_USER && info->si_pid == PostmasterPid &&
+	       (MyBackendType != B_BG_WORKER || postmaster_is_stopping());
+}
+
+/* After the last callback a commit can still wait for a lock, such as that of NOTIFY, which another
+ * waiting commit holds. PostgreSQL checks for interrupts whenever that sleep ends, so the signal
+ * aborts the transaction and cannot reach the wait for the standbys. */
+static bool waits_for_lock(void)
+{
+	return INTERRUPTS_CAN_BE_PROCESSED() &&
+	       (MyProc->wait_event_info & WAIT_CLASS_MASK) == PG_WAIT_LOCK;
+}
+
+static void set_pending(struct deferred_signal *deferred, bool pending)
+{
+	struct timespec interval = { .tv_nsec = pending ? RETRY_MS * 1000000L : 0 };
+	struct itimerspec retries = { .it_value = interval, .it_interval = interval };
+	if (deferred->pending == pending)
+		return;
+	deferred->pending = pending;
+	deferred->retries_left = 0;
+	(void)timer_settime(deferred->retry_timer, 0, &retries, NULL);
+}
+
+static bool passes_on(int number, const siginfo_t *info, struct deferred_signal *deferred)
+{
+	bool is_retry = info->si_code == SI_TIMER;
+	if (!committing || (is_retry && !deferred->pending))
+		return !is_retry;
+	if (waits_for_lock() ||
+		(is_retry && deferred->retries_left > 0 && --deferred->retries_left == 0)) {
+		set_pending(deferred, false);
+		return true;
+	}
+	set_pending(deferred, true);
+	if (deferred->retries_left == 0 && is_shutdown(number, info))
+		deferred->retries_left = SHUTDOWN_RETRIES;
+	return false;
+}
+
 static void on_signal(int number, siginfo_t *info, void *context)
 {
-	static const struct itimerspec grace = { .it_value.tv_nsec = SHUTDOWN_GRACE_MS * 1000000L };
 	struct deferred_signal *deferred = number == SIGINT ? &cancel : &terminate;
 	int saved_errno = errno;
-	if (committing && info->si_code != SI_TIMER) {
-		deferred->pending = true;
-		if (number == SIGTERM && is_shutdown(info))
-			(void)timer_settime(shutdown_timer, 0, &grace, NULL);
-	} else if (deferred->handler.sa_flags & SA_SIGINFO) {
-		deferred->handler.sa_sigaction(number, info, context);
-	} else {
-		deferred->handler.sa_handler(number);
+	if (passes_on(number, info, deferred)) {
+		if (deferred->handler.sa_flags & SA_SIGINFO)
+			deferred->handler.sa_sigaction(number, info, context);
+		else
+			deferred->handler.sa_handler(number);
 	}
 	errno = saved_errno;
+}
+
+static bool create_timer(int number, struct deferred_signal *deferred)
+{
+	struct sigevent event = { .sigev_notify = SIGEV_SIGNAL, .sigev_signo = number };
+	return timer_create(CLOCK_MONOTONIC, &event, &deferred->retry_timer) == 0;
 }
 
 static void intercept(int number, struct deferred_signal *deferred)
@@ -84,8 +132,9 @@ static void intercept(int number, struct deferred_signal *deferred)
 /* A backend installs its signal handlers long after the module was loaded. */
 static void prepare_backend(void)
 {
-	struct sigevent event = { .sigev_notify = SIGEV_SIGNAL, .sigev_signo = SIGTERM };
-	if (timer_create(CLOCK_MONOTONIC, &event, &shutdown_timer) != 0)
+	static bool has_cancel_timer; /* from an attempt that failed at the second timer */
+	has_cancel_timer = has_cancel_timer || create_timer(SIGINT, &cancel);
+	if (!has_cancel_timer || !create_timer(SIGTERM, &terminate))
 		ereport(ERROR, (errcode(ERRCODE_INSUFFICIENT_RESOURCES),
 				       errmsg("pgregent_commits could not create a timer: %m")));
 	/* A backend that is killed leaves its transaction invisible. */
@@ -109,9 +158,9 @@ static void begin_commit(void)
 	 */
 	CHECK_FOR_INTERRUPTS();
 	if (QueryCancelPending)
-		cancel.pending = true;
+		set_pending(&cancel, true);
 	if (ProcDiePending)
-		terminate.pending = true;
+		set_pending(&terminate, true);
 	QueryCancelPending = ProcDiePending = false;
 }
 
@@ -119,7 +168,7 @@ static void deliver(int number, struct deferred_signal *deferred)
 {
 	if (!deferred->pending)
 		return;
-	deferred->pending = false;
+	set_pending(deferred, false);
 	(void)raise(number);
 }
 
@@ -132,7 +181,7 @@ static void end_commit(bool committed)
 	postmaster_alive_fds[POSTMASTER_FD_WATCH] = postmaster_fd;
 	committing = false;
 	if (committed && utility_depth == 0 && MyBackendType != B_BG_WORKER)
-		cancel.pending = false;
+		set_pending(&cancel, false);
 	deliver(SIGINT, &cancel);
 	deliver(SIGTERM, &terminate);
 }
@@ -166,25 +215,30 @@ static bool finishes_prepared_transaction(const Node *statement)
 	return kind == TRANS_STMT_COMMIT_PREPARED || kind == TRANS_STMT_ROLLBACK_PREPARED;
 }
 
-/* These two statements wait without calling a transaction callback first. */
+/* These two statements wait without calling a transaction callback first. If one fails inside a
+ * savepoint, no callback follows either, because only the subtransaction is aborted. */
 static void on_utility(PlannedStmt *statement, const char *text, bool read_only_tree,
 	ProcessUtilityContext context, ParamListInfo params, QueryEnvironment *environment,
 	DestReceiver *destination, QueryCompletion *completion)
 {
-	bool waits = finishes_prepared_transaction(statement->utilityStmt);
-	if (waits)
-		begin_commit();
+	const bool waits = finishes_prepared_transaction(statement->utilityStmt);
 	utility_depth++;
 	PG_TRY();
 	{
+		if (waits)
+			begin_commit();
 		(next_utility != NULL ? next_utility : standard_ProcessUtility)(statement, text,
 			read_only_tree, context, params, environment, destination, completion);
 	}
-	PG_FINALLY();
+	PG_CATCH();
 	{
 		utility_depth--;
+		if (waits)
+			end_commit(false);
+		PG_RE_THROW();
 	}
 	PG_END_TRY();
+	utility_depth--;
 	if (waits)
 		end_commit(true);
 }
