@@ -89,10 +89,12 @@ sim-mutations: ## break each HA rule, and see whether the simulator notices
 	@$(MAKE) --no-print-directory SAN=0 sim-bin
 	@tests/sim/mutations.sh $(N_HISTORIES)
 
-chaos-commits: ## failovers after cancelled waits and a crash, with protect_commits; ROUNDS=100
-	@$(MAKE) --no-print-directory SAN=0 all integration-bins integration-debs
-	@PGREGENT_BUILD=build/release PGREGENT_ROUNDS=$(if $(filter command line,$(origin ROUNDS)),$(ROUNDS),100) tests/run/integration.sh \
-		"acknowledged_or_seen or without_the_option" tests/integration/replication/test_protect_commits.py
+CHAOS_MAJOR = $(filter-out $(INSTALLED_PG),$(if $(filter command line,$(origin PG_MAJOR)),$(PG_MAJOR)))
+chaos-commits: ## failovers with protect_commits, after cancelled waits, crashes and promotions; ROUNDS=100 PG_MAJOR=18
+	@$(MAKE) --no-print-directory SAN=0 all integration-bins integration-debs $(CHAOS_MAJOR:%=build/module/%/pgregent_commits.so)
+	@$(CHAOS_MAJOR:%=PGREGENT_PG_BIN=$(CURDIR)/$(DEBS)/pg%/usr/lib/postgresql/$(CHAOS_MAJOR)/bin) PGREGENT_BUILD=build/release \
+		PGREGENT_ROUNDS=$(if $(filter command line,$(origin ROUNDS)),$(ROUNDS),100) tests/run/integration.sh "" \
+		tests/integration/replication/test_protect_commits_chaos.py
 bench-commits: ## pgbench with and without protect_commits; RUNS=7
 	@$(MAKE) --no-print-directory SAN=0 all integration-debs
 	@PGREGENT_BUILD=build/release PYTHONDONTWRITEBYTECODE=1 tests/bench/commit_module.py $(RUNS)
@@ -108,7 +110,7 @@ integration-versions: ## a cluster on other versions of PostgreSQL and etcd; VER
 	@$(MAKE) --no-print-directory SAN=1 all integration-bins $(VERSIONS:%=$(DEBS)/pg%.ready) $(ETCDS:%=$(DEBS)/etcd%.ready)
 	@PGREGENT_PG_VERSIONS="$(VERSIONS)" tests/run/integration.sh test_versions
 	@set -e; for v in $(filter 14 16 17 18 19,$(VERSIONS)); do $(MAKE) --no-print-directory build/module/$$v/pgregent_commits.so; \
-		PGREGENT_PG_BIN=$(CURDIR)/$(DEBS)/pg$$v/usr/lib/postgresql/$$v/bin tests/run/integration.sh "" tests/integration/replication/test_protect_commits.py; done
+		PGREGENT_PG_BIN=$(CURDIR)/$(DEBS)/pg$$v/usr/lib/postgresql/$$v/bin tests/run/integration.sh "" tests/integration/replication/test_protect_commits*.py; done
 	@$(MAKE) --no-print-directory $(DEBS)/pg16.ready $(DEBS)/pg17.ready $(DEBS)/pg18.ready
 	@PGREGENT_PG_UPGRADES="16:17 16:18" tests/run/integration.sh test_upgrade_under_load tests/integration/pg_upgrade
 	@set -e; for e in $(ETCDS); do PGREGENT_ETCD_BIN=$(CURDIR)/$(DEBS)/etcd$$e/usr/bin \

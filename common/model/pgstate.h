@@ -150,6 +150,7 @@ struct pg_sql {
 	 * divergence. */
 	bool timeline_unconfirmed;
 	bool replay_paused;
+	int32_t commit_module_revision; /* that the server has loaded; 0 = none */
 	bool refuses_clients; /* protect_commits: other servers may lack the end of its WAL */
 	/* The settings in effect that a standby needs at least as high as its primary. */
 	struct {

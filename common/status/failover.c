@@ -178,6 +178,8 @@ static json_t *assess_data_loss(const struct assessment *a, const json_t *best)
 	synchronous &= condition_with(leader, 0, CONDITION_COMMITS_NOT_SYNCHRONOUS) == NULL;
 	const json_t *weaker = condition_with(leader, 0, CONDITION_SOME_COMMITS_NOT_SYNCHRONOUS);
 	const json_t *unconfirmed = condition_with(leader, 0, CONDITION_WAL_UNCONFIRMED);
+	if (unconfirmed == NULL)
+		unconfirmed = condition_with(leader, 0, CONDITION_COMMITS_NOT_PROTECTED);
 	if (best == NULL) {
 		buf_adds(&text, "unknown: there is no candidate to compare with");
 	} else if (synchronous && (unconfirmed != NULL || weaker != NULL)) {

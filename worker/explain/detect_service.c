@@ -1,6 +1,7 @@
 /* Conditions from the service checks, and from the nodes of the embedded etcd. Worker process. */
 #include "common/core/clock.h"
 #include "common/core/str.h"
+#include "common/model/commit_module.h"
 #include "worker/explain/explain.h"
 #include "worker/server/health/database_check.h"
 #include "worker/server/health/service_checks.h"
@@ -89,6 +90,12 @@ static void detect_commit_protection(struct explain *ex, bool leads)
 	if (f->valid && ex->g->set.protect_commits && ex->vitals.sample != NULL &&
 		!ex->vitals.has_commit_module)
 		condition_holds(&ex->conditions, CONDITION_COMMIT_MODULE_MISSING, .count = 0);
+	if (f->valid && ex->g->set.protect_commits &&
+		f->commit_module_revision < COMMIT_MODULE_REVISION_MIN)
+		condition_holds(&ex->conditions, CONDITION_COMMITS_NOT_PROTECTED,
+			.reason = f->commit_module_revision == 0
+					  ? "has not loaded the module"
+					  : "has loaded an outdated version of the module");
 }
 
 /* A standby that is compared with the leader leaves the catalog's versions to the leader's report.

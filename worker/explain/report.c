@@ -6,6 +6,7 @@
 #include "common/core/clock.h"
 #include "common/dcs/etcd/embedded/embedded.h"
 #include "common/ext/json.h"
+#include "common/model/commit_module.h"
 #include "common/status/status.h"
 #include "worker/explain/explain.h"
 #include "worker/ha/base/app_name.h"
@@ -173,6 +174,9 @@ static void add_postgres(const struct explain *ex, json_t *out)
 		installed_version(srv) != 0 ? json_integer(installed_version(srv)) : json_null());
 	json_object_set_new(
 		out, "replay_delayed", json_boolean(standby && explain_delays_replay(srv)));
+	json_object_set_new(out, "protects_commits",
+		f->valid ? json_boolean(f->commit_module_revision >= COMMIT_MODULE_REVISION_MIN)
+			 : json_null());
 	json_object_set_new(out, "reloading", json_boolean(upkeep_reloading(srv)));
 	json_object_set_new(out, "standbys", standbys_of(ex->store->c, f));
 	json_object_set_new(out, "missing_standbys", json_integer(missing_standbys(f)));

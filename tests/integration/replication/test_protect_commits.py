@@ -1,4 +1,5 @@
 """protect_commits: no client is told of a commit, or sees one, that a failover then loses."""
+import json
 import os
 import time
 
@@ -211,10 +212,55 @@ def test_it_is_turned_on_only_if_each_member_has_the_module(make):
     install(n1)
     op.edit("--set", "protect_commits=on")
     op.finds("restart_pending", n1, "shared_preload_libraries", "restart")
+    op.finds("commits_not_protected", n0, "has not loaded the module", "pgregentctl restart")
+    assert "protect_commits is not in effect" in op.status()["health"]["data_loss"]["text"]
+    assert [m["protects_commits"] for m in op.status()["members"]] == [False, False]
     op.ok("restart", "it", "--rolling", "--force", "--allow-fewer-standbys")
     assert [m.sql("SHOW pgregent_commits.admits_clients") for m in c.members] == [[("on",)]] * 2
+    op.gone("commits_not_protected")
+    assert [m["protects_commits"] for m in op.status()["members"]] == [True, True]
 
     reconfigure(n1, path, "")
     op.finds("commit_module_missing", n1, "cannot load the module", "Install the module")
     op.edit("--set", "protect_commits=off")
     op.gone("commit_module_missing")
+
+
+def test_a_server_with_the_first_revision_of_the_module_is_not_protected(make):
+    """That revision defines this setting, and no other."""
+    c, op = start(make, 1, postgresql=settings({"pgregent_commits.admits_clients": "on", **finds_module()}))
+    n0, = c.members
+    wait_until(lambda: op.status() and c.store.json("members/n0").get("commit_module"), BOUND, "n0 reports the module", 0.5)
+    op.edit("--set", "protect_commits=on")
+    op.finds("commits_not_protected", n0, "outdated version", "Install the module of this release")
+
+
+def test_the_module_is_loaded_in_addition_to_the_libraries_of_each_source(make):
+    c, op = start(make, 1, protect_commits=True, postgresql=settings(finds_module()))
+    n0, = c.members
+
+    def pending():
+        return json.loads(n0.status()[1]).get("pending_restart_reason", {}).get("shared_preload_libraries", {}).get("new_value")
+
+    def restart_loads(libraries):
+        op.ok("reload", "it", "--force")
+        wait_until(lambda: pending() == libraries, BOUND, lambda: f"a restart is pending for {libraries}, not {pending()}")
+        op.ok("restart", "it", "--force")
+        assert wait_until(lambda: ask(n0, "SHOW shared_preload_libraries"), BOUND, "the server answers") == libraries
+        loaded = ask(n0, "SELECT pg_conf_load_time()")
+        op.ok("reload", "it", "--force")
+        wait_until(lambda: ask(n0, "SELECT pg_conf_load_time()") != loaded and not op.status()["members"][0]["reloading"], BOUND, "the reload")
+        assert pending() is None
+    n0.put("data/included.conf", "shared_preload_libraries = 'auto_explain'\n")
+    with open(n0.dir + "/data/postgresql.base.conf", "a") as f:
+        f.write("include 'included.conf'\n")
+    restart_loads("pgregent_commits,auto_explain")
+    op.edit("-p", "shared_preload_libraries=passwordcheck")
+    restart_loads("pgregent_commits,passwordcheck")
+    reconfigure(n0, "  parameters:\n", "  parameters:\n    shared_preload_libraries: auth_delay\n")
+    restart_loads("pgregent_commits,auth_delay")
+    for own_list in ("pg_stat_statements", "auto_explain,pg_stat_statements"):
+        n0.sql(f"ALTER SYSTEM SET shared_preload_libraries = {own_list}")
+        restart_loads("pgregent_commits," + own_list)
+    op.edit("--set", "protect_commits=off")
+    restart_loads("auto_explain, pg_stat_statements")

@@ -13,6 +13,8 @@ from features.protected_cluster import ask, crash, cut_off, finish_login, own, p
 from members.incidents import BOUND, aside, connect, power_off
 
 ROUNDS = int(os.environ.get("PGREGENT_ROUNDS", "2"))
+LIBRARY_CHANGES = ("SET shared_preload_libraries = pg_stat_statements", "SET shared_preload_libraries = auto_explain, pg_stat_statements",
+                   "RESET shared_preload_libraries")
 
 
 class Application:
@@ -87,6 +89,12 @@ def lost_rows(c, app, failed):
     return app.acknowledged - kept, app.seen - kept
 
 
+def change_libraries(c, number):
+    """A member has the change from its next start on, which each round brings for some."""
+    for m in c.members:
+        m.sql("ALTER SYSTEM " + LIBRARY_CHANGES[number % len(LIBRARY_CHANGES)], timeout=30)
+
+
 def lose_restarted_leader(c, ids, kind):
     old = settle(c)
     app = Application(c, old, ids)
@@ -119,12 +127,14 @@ def lose_leader_and_successor(c, ids):
 def test_nothing_that_was_acknowledged_or_seen_is_lost(make):
     (c, _), ids = protected(make, 3), itertools.count()
     for number in range(ROUNDS):
+        change_libraries(c, number)
         assert lose_restarted_leader(c, ids, ("postmaster", "backend")[number % 2]) == (set(), set()), f"in round {number}"
 
 
 def test_nothing_is_lost_with_any_2_and_two_lost_leaders(make):
     (c, _), ids = protected(make, 5, count=2), itertools.count()
     for number in range(ROUNDS):
+        change_libraries(c, number)
         assert lose_leader_and_successor(c, ids) == (set(), set()), f"in round {number}"
 
 

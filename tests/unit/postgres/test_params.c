@@ -7,6 +7,7 @@
 #include <cmocka.h>
 
 #include "common/core/str.h"
+#include "worker/postgres/config/libraries.h"
 #include "worker/postgres/config/parameters.h"
 
 static json_t *js(const char *text)
@@ -284,6 +285,42 @@ static void test_compute(void **state)
 	assert_int_equal(params_compute(pg, &env, &s, &r, &notes, &err), ERR_INVAL);
 }
 
+static void test_commit_module(void **state)
+{
+	static const char *const rows[][2] = { { "", "pgregent_commits" },
+		{ " a, b ,", "pgregent_commits,a,b" }, { "citus, a", "citus,pgregent_commits,a" },
+		{ "\"$libdir/citus\"", "\"$libdir/citus\",pgregent_commits" },
+		{ "a, pgregent_commits", "a, pgregent_commits" },
+		{ "\"$libdir/pgregent_commits.so\"", "\"$libdir/pgregent_commits.so\"" },
+		{ "pgregent_commits2", "pgregent_commits,pgregent_commits2" } };
+	static const struct {
+		const char *pg;
+		int32_t major;
+		bool citus;
+		const char *want;
+	} sets[] = { { "{}", 15, false, "(none)" }, { "{}", 15, true, "citus,pgregent_commits" },
+		{ "{\"parameters\": {\"shared_preload_libraries\": \"\"}}", 14, false,
+			"pgregent_commits" },
+		{ "{\"parameters\": {\"shared_preload_libraries\": \"a\"}}", 13, false, "a" } };
+	(void)state;
+	for (unsigned i = 0; i < ARRAY_LEN(rows); i++) {
+		AUTO(buf) list = BUF_INIT(100);
+		libraries_add_commit_module(rows[i][0], &list);
+		assert_string_equal(buf_str(&list), rows[i][1]);
+	}
+	for (unsigned i = 0; i < ARRAY_LEN(sets); i++) {
+		json_t *s, *r;
+		compute(sets[i].pg,
+			(struct params_env){ .major = sets[i].major,
+				.citus = sets[i].citus,
+				.protect_commits = true },
+			&s, &r);
+		assert_string_equal(text(s, LIBRARIES_SETTING), sets[i].want);
+		json_decref(s);
+		json_decref(r);
+	}
+}
+
 static void test_floor(void **state)
 {
 	(void)state;
@@ -413,6 +450,7 @@ int main(void)
 		cmocka_unit_test(test_compute),
 		cmocka_unit_test(test_slot_budget),
 		cmocka_unit_test(test_listen),
+		cmocka_unit_test(test_commit_module),
 		cmocka_unit_test(test_floor),
 		cmocka_unit_test(test_compare),
 		cmocka_unit_test(test_text),

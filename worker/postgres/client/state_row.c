@@ -34,6 +34,7 @@ enum col {
 	COL_RESTORE,
 	COL_STANDBY_SLOTS,
 	COL_ADMITS_CLIENTS,
+	COL_MODULE_REVISION,
 	COL_SYNC_COMMIT,
 	COL_SSN,
 	COL_SENDERS,
@@ -118,7 +119,7 @@ void probe_sql(struct buf *out, int32_t major, bool want_slots, const char *slot
 				  : " NULL::bigint,");
 	buf_adds(out, major >= 12 ? " pg_catalog.current_setting('restore_command')," : " '',");
 	buf_adds(out, " pg_catalog.current_setting('synchronized_standby_slots', true),");
-	buf_adds(out, " " ADMITS_CLIENTS_SQL ",");
+	buf_adds(out, " " ADMITS_CLIENTS_SQL ", " COMMIT_MODULE_REVISION_SQL ",");
 	buf_adds(out, " pg_catalog.current_setting('synchronous_commit'), "
 		      "pg_catalog.current_setting('synchronous_standby_names'),"
 		      " CASE WHEN NOT r.rec THEN (SELECT "
@@ -295,6 +296,7 @@ enum err_code probe_take_row(const PGresult *res, struct pg_sql *f, struct err *
 	f->latest_end_lsn = col_u64(res, COL_RCV_END);
 	f->replay_paused = PQgetvalue(res, 0, COL_PAUSED)[0] == 't';
 	f->refuses_clients = PQgetvalue(res, 0, COL_ADMITS_CLIENTS)[0] == 'f';
+	f->commit_module_revision = (int32_t)col_u64(res, COL_MODULE_REVISION);
 	f->limits.max_connections = (int32_t)col_u64(res, COL_MAX_CONNECTIONS);
 	f->limits.max_prepared_xacts = (int32_t)col_u64(res, COL_MAX_PREPARED);
 	f->limits.max_locks_per_xact = (int32_t)col_u64(res, COL_MAX_LOCKS);

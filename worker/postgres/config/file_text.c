@@ -85,6 +85,8 @@ bool conf_write_main(const struct conf_env *env, const json_t *params, const cha
 	/* Above all others, so that each of them counts instead. */
 	if (env->syncfs && env->version >= 140000)
 		conf_write_line(out, "recovery_init_sync_method", "syncfs");
+	if (env->default_libraries != NULL)
+		conf_write_line(out, "shared_preload_libraries", env->default_libraries);
 	buf_adds(out, "include '");
 	add_escaped(out, env->include);
 	buf_adds(out, "'\n\n");

@@ -10,7 +10,9 @@ struct conf_env {
 	int32_t version;		   /* as 150020 */
 	const char *include;		   /* custom_conf, or "<config_base_name>.base.conf" */
 	const char *hba_file, *ident_file; /* ours, absolute */
-	bool custom_bootstrap;		   /* hba_file is forced to ours */
+	const char *
+		default_libraries; /* shared_preload_libraries unless a file sets it; may be NULL */
+	bool custom_bootstrap;	   /* hba_file is forced to ours */
 	/* PostgreSQL takes all of these settings (settings_check.h): the table's doubts do not
 	 * count. */
 	bool tried;

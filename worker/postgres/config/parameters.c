@@ -12,6 +12,7 @@
 #include "common/ext/json.h"
 #include "common/model/commit_module.h"
 #include "common/model/defaults.h"
+#include "worker/postgres/config/libraries.h"
 #include "worker/postgres/config/sync_names.h"
 
 #define VALUE_MAX 65536
@@ -302,25 +303,21 @@ static bool preload_first(json_t *set, const char *library)
 {
 	AUTO(buf) have = BUF_INIT(VALUE_MAX);
 	AUTO(buf) libraries = BUF_INIT(VALUE_MAX);
-	const char *p = text_of(set, "shared_preload_libraries", &have);
-	buf_adds(&libraries, library);
-	while (p != NULL && *p != '\0') {
-		p += strspn(p, " \t\n,");
-		size_t n = strcspn(p, ",");
-		size_t word = n;
-		while (word > 0 && strchr(" \t\n", p[word - 1]) != NULL)
-			word--;
-		if (word > 0 && !(word == strlen(library) && strncmp(p, library, word) == 0))
-			buf_addf(&libraries, ",%.*s", (int)word, p);
-		p += n;
-	}
-	return !libraries.failed && set_text(set, "shared_preload_libraries", buf_str(&libraries));
+	text_of(set, LIBRARIES_SETTING, &have);
+	libraries_put_first(buf_str(&have), library, &libraries);
+	return !libraries.failed && set_text(set, LIBRARIES_SETTING, buf_str(&libraries));
 }
 
+/* A value that the user has not set here would hide that of postgresql.base.conf. */
 static bool apply_commit_module(json_t *set, const struct params_env *e)
 {
-	return !e->protect_commits || e->major < COMMIT_MODULE_MAJOR_MIN ||
-	       preload_first(set, COMMIT_MODULE);
+	AUTO(buf) have = BUF_INIT(VALUE_MAX);
+	AUTO(buf) libraries = BUF_INIT(VALUE_MAX);
+	if (!commit_module_is_wanted(e->protect_commits, e->major) ||
+		text_of(set, LIBRARIES_SETTING, &have) == NULL)
+		return true;
+	libraries_add_commit_module(buf_str(&have), &libraries);
+	return !libraries.failed && set_text(set, LIBRARIES_SETTING, buf_str(&libraries));
 }
 
 /* Citus refuses to load after another library. */
@@ -416,7 +413,7 @@ enum err_code params_compute(const json_t *pg, const struct params_env *e, json_
 	     set_text(set, "listen_addresses", buf_str(&hosts)) && set_text(set, "port", port_text);
 	ok = ok && apply_ssn(set, e) && apply_wal_level(set, e->major) &&
 	     apply_wal_keep(set, e->major) && apply_slot_budget(set, e) &&
-	     apply_max_locks(set, e->major) && apply_commit_module(set, e) && apply_citus(set, e);
+	     apply_max_locks(set, e->major) && apply_citus(set, e) && apply_commit_module(set, e);
 	if (ok)
 		drop_newer(set, e->major);
 	ok = ok && make_absolute(set, "hba_file", e->config_dir) &&

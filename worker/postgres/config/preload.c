@@ -2,18 +2,19 @@
 #include "worker/postgres/config/preload.h"
 
 #include "common/core/log.h"
+#include "common/model/commit_module.h"
 #include "common/status/server_version.h"
 #include "worker/postgres/operations/control.h"
 
 #define SQL_MS 3000
 
-/* What the files say, which is what a restart brings. Where libraries are looked for elsewhere,
- * too, nothing is said. */
+/* A restart brings what the files say, and the library $1. Where libraries are looked for
+ * elsewhere, too, nothing is said. */
 static const char missing_sql[] =
 	"WITH f AS (SELECT setting FROM pg_catalog.pg_file_settings"
 	" WHERE name = 'shared_preload_libraries' ORDER BY seqno DESC LIMIT 1),"
 	" l AS (SELECT pg_catalog.btrim(x, ' \"') AS name FROM f,"
-	" pg_catalog.unnest(pg_catalog.string_to_array(f.setting, ',')) x),"
+	" pg_catalog.unnest(pg_catalog.string_to_array(f.setting, ',')) x UNION SELECT $1::text),"
 	" p AS (SELECT l.name, CASE WHEN l.name LIKE '%/%'"
 	" THEN pg_catalog.replace(l.name, '$libdir', c.setting)"
 	" ELSE c.setting || '/' || l.name END AS path"
@@ -39,6 +40,12 @@ static int installed_major(const struct co *co)
 	return co->ok ? server_version_of_output(buf_str(&co->data)) / 10000 : 0;
 }
 
+static void ask_missing(struct co *co, struct pgctx *p)
+{
+	const char *const added[] = { render_loads_commit_module(p) ? COMMIT_MODULE : "" };
+	co_sql(co, &p->sql, missing_sql, added, 1, SQL_MS);
+}
+
 void seq_preload_step(struct co *co)
 {
 	struct seq_preload *s = (struct seq_preload *)co;
@@ -53,7 +60,7 @@ void seq_preload_step(struct co *co)
 			"PostgreSQL would not start",
 			installed_major(co), s->p->major);
 	pgctx_params_local(s->p, &s->p->sql, "3000");
-	co_sql(co, &s->p->sql, missing_sql, NULL, 0, SQL_MS);
+	ask_missing(co, s->p);
 	CO_WAIT(co);
 	if (co->cancelled)
 		CO_RETURN(co, false, "cancelled");

@@ -9,9 +9,11 @@
 #include "common/core/log.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
+#include "common/model/commit_module.h"
 #include "worker/postgres/operations/argv.h"
 #include "worker/postgres/config/file_text.h"
 #include "worker/postgres/config/hba.h"
+#include "worker/postgres/config/libraries.h"
 #include "worker/postgres/config/parameters.h"
 #include "worker/postgres/config/syncfs.h"
 
@@ -19,6 +21,11 @@ bool render_uses_base(const struct pgctx *p)
 {
 	const char *custom = json_path_str(p->pg, "custom_conf");
 	return custom == NULL || custom[0] == '\0';
+}
+
+bool render_loads_commit_module(const struct pgctx *p)
+{
+	return commit_module_is_wanted(p->set->protect_commits, p->major);
 }
 
 void render_recovery_names(struct buf *out)
@@ -372,6 +379,8 @@ static enum err_code write_main(struct pgctx *p, const json_t *params, const cha
 		!str_format(hba, sizeof(hba), "%s/pg_hba.conf", p->config_dir) ||
 		!str_format(ident, sizeof(ident), "%s/pg_ident.conf", p->config_dir))
 		return err_set(err, ERR_LIMIT, 0, "configuration directory: path is too long");
+	if (render_loads_commit_module(p) && !json_is_string(params_get(params, LIBRARIES_SETTING)))
+		env.default_libraries = COMMIT_MODULE;
 	if (!render_uses_base(p))
 		env.include = json_path_str(p->pg, "custom_conf");
 	return conf_write_main(&env, params, lines, out, notes)

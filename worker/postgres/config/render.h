@@ -36,6 +36,7 @@ MUST_USE enum err_code render_params_for(
 /* Of the server's program; its minor release is known once it was asked. */
 int32_t render_version(const struct pgctx *p);
 bool render_uses_base(const struct pgctx *p); /* no custom_conf: the original becomes *.base.conf */
+bool render_loads_commit_module(const struct pgctx *p);
 /* parameters.hba_file (key "pg_hba") or ident_file ("pg_ident") names another file than the one in
  * config_dir: it is the user's. */
 bool render_file_moves(const struct pgctx *p, const char *key);

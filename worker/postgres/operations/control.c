@@ -19,6 +19,7 @@
 #include "common/model/pgstate.h"
 #include "worker/postgres/operations/argv.h"
 #include "worker/postgres/client/state_query.h"
+#include "worker/postgres/config/libraries.h"
 #include "worker/postgres/config/render.h"
 
 #define FILES_MS       30000
@@ -116,11 +117,25 @@ static int64_t poll_ms(unsigned tries)
 	return ms < POLL_SOON_MS ? ms : POLL_SOON_MS;
 }
 
+/* ALTER SYSTEM or an included file can override the libraries of postgresql.conf, but not those of
+ * the command line. Each start reads the files again, so their later changes still take effect. */
+static void add_commit_module(const struct seq_start *s, struct host_cmd *cmd)
+{
+	AUTO(buf) libraries = BUF_INIT(sizeof(s->libraries.value) * 2);
+	if (s->libraries.name == NULL)
+		return;
+	libraries_add_commit_module(s->libraries.value, &libraries);
+	if (!str_eq(buf_str(&libraries), s->libraries.value))
+		host_cmd_argf(cmd, "--" LIBRARIES_SETTING "=%s", buf_str(&libraries));
+}
+
 static void order_start(struct seq_start *s)
 {
 	AUTO(host_cmd) cmd = HOST_CMD_INIT;
 	struct err err = ERR_INIT;
-	if (render_postmaster(s->p, s->role, &s->files.control, &cmd, &err) != ERR_OK)
+	enum err_code rc = render_postmaster(s->p, s->role, &s->files.control, &cmd, &err);
+	add_commit_module(s, &cmd);
+	if (rc != ERR_OK)
 		co_wake(&s->co, co_ticket(&s->co), false, err.text);
 	else
 		co_pg_start(&s->co,
@@ -232,6 +247,17 @@ void seq_start_step(struct co *co)
 		CO_WAIT(co);
 		if (co->cancelled)
 			goto failed;
+	}
+	s->libraries = (struct seq_setting){ .p = p,
+		.name = render_loads_commit_module(p) ? LIBRARIES_SETTING : NULL };
+	if (s->libraries.name != NULL) {
+		co_call(co, &s->libraries.co, seq_setting_step);
+		CO_WAIT(co);
+		/* A server that rejects its configuration says why when it is started. */
+		if (co->cancelled || (!co->ok && !s->libraries.refused))
+			goto failed;
+		if (!co->ok)
+			s->libraries.name = NULL;
 	}
 	s->until_ms = clock_boot_ms() + start_limit(s);
 	s->generation = p->h->pg.generation;

@@ -50,6 +50,7 @@ struct seq_start {
 	struct pg_files files;
 	struct seq_control control;
 	struct seq_sockets sockets;
+	struct seq_setting libraries; /* name is NULL if the files alone decide */
 	int64_t until_ms;
 	uint64_t generation;
 	unsigned tries;

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "common/ext/json.h"
+#include "common/model/commit_module.h"
 #include "worker/programs/pg_upgrade/check.h"
 
 #define CONFIG_MAX (256 * 1024)
@@ -126,6 +127,12 @@ static void add_private_settings(const struct check *k, struct buf *conf)
 		cluster_add_setting(conf, private_settings[i][0], private_settings[i][1]);
 	cluster_add_setting(conf, "unix_socket_directories", k->j->sockets.s);
 	cluster_add_setting(conf, "external_pid_file", path_of("%s/server.pid", k->dir.s).s);
+	/* The agent adds the module to the libraries of the files. */
+	if (json_is_true(json_path(k->j->request, "options.commit_module"))) {
+		const char *own = real_value(k, "shared_preload_libraries", &output);
+		cluster_add_setting(conf, "shared_preload_libraries",
+			path_of("%s%s" COMMIT_MODULE, own, own[0] != '\0' ? "," : "").s);
+	}
 	if (!str_eq(real_value(k, "ssl", &output), "on"))
 		return;
 	for (unsigned i = 0; i < ARRAY_LEN(relative_files); i++) {

@@ -6,6 +6,7 @@
 #include "common/core/str.h"
 #include "common/dcs/pg_upgrade_key.h"
 #include "common/ext/json.h"
+#include "common/model/commit_module.h"
 #include "worker/postgres/config/file_text.h"
 #include "worker/postgres/config/parameters.h"
 #include "worker/postgres/config/render.h"
@@ -66,7 +67,8 @@ static json_t *new_parameters(const struct pgctx *p, int32_t major)
 json_t *pgu_check_options(const struct server *srv, const struct pg_upgrade *u, const json_t *body)
 {
 	const struct pg_upgrade *earlier = pgu_peek(srv->store->c);
-	return json_pack("{s:b,s:b,s:o,s:s?,s:o?,s:o?}", "skip_trial",
+	return json_pack("{s:b,s:b,s:b,s:o,s:s?,s:o?,s:o?}", "commit_module",
+		commit_module_is_wanted(srv->pg.set->protect_commits, u->to), "skip_trial",
 		json_is_true(json_object_get(body, "skip_trial")), "archive_ready",
 		json_is_true(json_object_get(body, "archive_ready")), "parameters",
 		new_parameters(&srv->pg, u->to), "custom_conf",
