@@ -25,6 +25,7 @@
 #include "worker/server/health/database_check.h"
 #include "worker/server/replay_conflicts.h"
 #include "worker/server/health/service_checks.h"
+#include "worker/server/site.h"
 #include "worker/server/slots/slots.h"
 #include "worker/server/slots/standby_slots_apply.h"
 #include "worker/server/backup/verification.h"
@@ -76,6 +77,7 @@ static void after_turn(struct loop *l, void *arg)
 	database_check_follow(&w->server, explain_checked, &w->explain);
 	receiver_check_follow(&w->server, explain_checked, &w->explain);
 	replay_conflicts_follow(&w->server);
+	site_follow(&w->server);
 	etcd_nodes_follow(&w->etcd_nodes);
 	pooler_follow(&w->pooler);
 	vip_follow(&w->vip);

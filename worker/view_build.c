@@ -147,6 +147,7 @@ void view_build(struct worker *w)
 	view_others(&w->peers, &w->store, v);
 	str_copy_or_empty(v->fenced_leader, sizeof(v->fenced_leader),
 		revocation_fenced_leader(&w->fast_failover.revocation, v->now_ms));
+	v->site = srv->site.other;
 	v->request = w->requests.asked;
 	v->request.shutdown = w->shutdown_asked;
 	if (w->requests.scheduled.set) {

@@ -13,6 +13,7 @@
 #include "common/core/log.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
+#include "common/ext/site_json.h"
 #include "common/ext/stop_keys.h"
 #include "common/model/commit_module.h"
 #include "common/model/defaults.h"
@@ -290,13 +291,18 @@ static int64_t slot_wal_budget_bytes(const json_t *doc, bool loud)
 	return 0;
 }
 
+bool dynamic_is_standby_cluster(const json_t *doc)
+{
+	const json_t *sc = json_object_get(doc, "standby_cluster");
+	return json_is_object(sc) && (json_truthy(json_object_get(sc, "host")) ||
+					     json_truthy(json_object_get(sc, "port")) ||
+					     json_truthy(json_object_get(sc, "restore_command")));
+}
+
 static void standby_settings(const json_t *doc, struct settings *s)
 {
 	const json_t *sc = json_object_get(doc, "standby_cluster");
-	s->standby_cluster =
-		json_is_object(sc) && (json_truthy(json_object_get(sc, "host")) ||
-					      json_truthy(json_object_get(sc, "port")) ||
-					      json_truthy(json_object_get(sc, "restore_command")));
+	s->standby_cluster = dynamic_is_standby_cluster(doc);
 	copy_text(s->standby_host, sizeof(s->standby_host), json_object_get(sc, "host"));
 	copy_text(s->standby_port, sizeof(s->standby_port), json_object_get(sc, "port"));
 	copy_text(
@@ -440,6 +446,7 @@ enum err_code dynamic_settings(const json_t *doc, const json_t *local, bool low_
 	s.max_timelines_history = (int)within(
 		(double)get_int(doc, "max_timelines_history", DEFAULT_MAX_TIMELINES_HISTORY),
 		INT32_MAX);
+	s.site_promotion = site_promotion_in(doc);
 	s.minimum_timeline = get_int(doc, "minimum_timeline", 0);
 	s.protect_commits = dynamic_bool(doc, COMMIT_MODULE_SETTING, false);
 	s.check_timeline = dynamic_bool(doc, "check_timeline", false);

@@ -103,7 +103,8 @@ static void drop_foreign(json_t *dynamic, json_t *omitted)
 		"parameters_replica", "parameters_standby_leader" };
 	AUTO(buf) names = BUF_INIT(NAMES_MAX);
 	json_t *postgresql = json_object_get(dynamic, "postgresql");
-	drop(dynamic, "", (const char *[]){ "pause", "standby_cluster", NULL }, &names);
+	drop(dynamic, "", (const char *[]){ "pause", "standby_cluster", "site_promotion", NULL },
+		&names);
 	omit(omitted, &names, "the new cluster starts with a primary, and not paused");
 	drop(dynamic, "", (const char *[]){ "stopped_cluster", "stopped_members", NULL }, &names);
 	omit(omitted, &names, "all members of the new cluster start");

@@ -257,6 +257,7 @@ const struct schema_row schema_rows[] = {
 	OPT(DCS ".protect_commits", BOOL, ABOUT(RESTART, "clients see [no commit that the synchronous standbys lack](protect-commits.md)")),
 	OPT(DCS ".fast_failover", ANY, .check = check_fast_failover, ABOUT(RELOAD, "a lost leader is [replaced after this time](fast-failover.md), before its key expires", .values = "off, `observe`, or 1s to 10s, such as `1500ms`", .by_default = "off")),
 	OPT(DCS ".minimum_timeline", NUMBER, ABOUT(RELOAD, "the lowest ID that a promotion gives its timeline; one promotion skips at most 64 IDs for it. `promote-cluster` sets it when [a site is lost](second-site.md#when-a-site-is-lost)", .by_default = "0")),
+	OPT(DCS ".site_promotion", NUMBER, ABOUT(RELOAD, "shows which of [two sites](second-site.md#when-a-site-is-lost) was promoted last. The agents maintain it; do not change it, or copy it to the other site", .by_default = "0")),
 	ALSO(DCS ".max_timelines_history", NUMBER, ABOUT(RELOAD, "promotions that `pgregentctl history` keeps; 0: all", .by_default = DEFAULT_AS_TEXT(DEFAULT_MAX_TIMELINES_HISTORY))),
 	ALSO(DCS ".check_timeline", BOOL, ABOUT(RELOAD, "only members on the newest timeline may become leader")),
 	ALSO(DCS ".master_start_timeout", NUMBER, .old = true),

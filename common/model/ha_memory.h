@@ -434,6 +434,13 @@ struct ha_stray_memory {
 	bool wrote_on_same_timeline; /* it ran outside of recovery, and has not streamed since */
 };
 
+/* Whether the second site must be asked before this member begins to write (X260). */
+struct ha_site_memory {
+	int64_t served_ms;   /* when this site last had a primary, without a break since; 0 = not */
+	int64_t asked_ms;    /* when the open or last request was made; 0 = none counts */
+	int64_t answered_ms; /* when its result came, or the wait ended; 0 = it is open */
+};
+
 struct ha_memory {
 	int64_t started_ms;  /* time of this worker's first HA cycle */
 	int64_t ttl_most_ms; /* the longest ttl that this worker has seen */
@@ -452,6 +459,7 @@ struct ha_memory {
 
 	/* A field marked "of NAME" is written only in worker/ha/NAME. `make deps` checks this. */
 	struct ha_failover_key_memory failover_key; /* of base */
+	struct ha_site_memory site;		    /* of base */
 	struct ha_sync_memory sync;		    /* of sync */
 	struct ha_failsafe_memory failsafe;	    /* of failsafe */
 	struct ha_poll_memory poll;		    /* of eligibility */

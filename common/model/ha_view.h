@@ -11,6 +11,7 @@
 #include "common/model/ha_repair.h"
 #include "common/model/pgstate.h"
 #include "common/model/settings.h"
+#include "common/model/site.h"
 
 /* The keeper's state of the leader key, never the snapshot's: a key that was
  * read is no lease. */
@@ -233,6 +234,8 @@ struct ha_view {
 	char failsafe_conn_url[LIMIT_URL];
 	int64_t failsafe_last_ms; /* when it came */
 	int64_t failsafe_ttl_ms;  /* how long the word given to it counts */
+
+	struct other_site site;
 
 	struct ha_request request;
 };

@@ -59,6 +59,7 @@ struct settings {
 	bool manage_standby_slots; /* as configured; see settings_manage_standby_slots */
 	/* standby cluster */
 	bool standby_cluster;
+	int64_t site_promotion; /* see site.h */
 	char standby_host[LIMIT_URL], standby_port[LIMIT_PORTS], standby_slot[LIMIT_SLOT_NAME];
 	/* Citus */
 	bool citus;

@@ -6,6 +6,7 @@
 #include "common/core/clock.h"
 #include "common/dcs/etcd/embedded/embedded.h"
 #include "common/ext/json.h"
+#include "common/ext/site_json.h"
 #include "common/model/commit_module.h"
 #include "common/status/status.h"
 #include "worker/explain/explain.h"
@@ -211,6 +212,8 @@ static json_t *member_report(const struct explain *ex)
 	vitals_report_failure(ex, json_object_get(out, "service_checks"));
 	json_object_set_new(out, "etcd_nodes", etcd_nodes_describe(ex->etcd_nodes));
 	json_object_set_new(out, "pooler", pooler_describe(ex->server->pooler));
+	json_object_set_new(
+		out, "other_site", other_site_describe(&ex->g->set, &ex->server->site.other));
 	json_object_set_new(out, "vip", vip_describe(ex->vip));
 	json_object_set_new(out, "fast_failover", fast_failover_describe(ex->fast_failover));
 	json_object_set_new(out, "connection",

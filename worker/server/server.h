@@ -94,6 +94,14 @@ struct server {
 
 	struct hang hang;
 
+	/* site.c */
+	struct site_link {
+		struct other_site other;
+		int64_t asked_ms, rank; /* as they were last written to OWN_SITE_FILE */
+		bool write_failed;
+		struct loop_timer timer;
+	} site;
+
 	/* wal_end.c */
 	struct {
 		bool runs;

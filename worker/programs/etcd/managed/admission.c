@@ -16,6 +16,7 @@
 #include "worker/programs/etcd/managed/node_lock.h"
 #include "worker/programs/etcd/managed/private_files.h"
 #include "worker/programs/etcd/managed/site.h"
+#include "worker/programs/etcd/managed/site_reports.h"
 #include "worker/programs/etcd/managed/tokens.h"
 #include "worker/programs/etcd/managed/wire.h"
 
@@ -341,13 +342,17 @@ static json_t *handle(const json_t *request, const char *peer_key, void *arg)
 		response = link_site(n, (json_t *)request, str_eq(op, "site-link"), &err);
 	else if (str_eq(op, "site-update"))
 		response = site_receive(n, request, peer_key, &err);
+	else if (str_eq(op, "site-report"))
+		response = site_report_receive(n, request, peer_key, &err);
 	else if (str_eq(op, "authorities"))
 		response = give_authorities(n, peer_key, &err);
 	else
 		err_set(&err, ERR_PROTO, 0, "this release of pgregent does not know the request");
 	if (response != NULL)
 		return response;
-	log_warning("refused a request at the join port: %s", err.text);
+	/* A site that was removed only here goes on reporting, every few seconds. */
+	log_line(str_eq(op, "site-report") ? LOG_DEBUG : LOG_WARNING,
+		"refused a request at the join port: %s", err.text);
 	return json_pack("{s:s}", "error", err.text);
 }
 
@@ -358,6 +363,8 @@ static void serve(struct node *n, int fd)
 	const struct managed *m = n->managed;
 	AUTO(buf) chain = BUF_INIT(PRIVATE_FILE_MAX);
 	AUTO(buf) key = BUF_INIT(PRIVATE_FILE_MAX);
+	AUTO(buf) identity_crt = BUF_INIT(PRIVATE_FILE_MAX);
+	AUTO(buf) identity_key = BUF_INIT(PRIVATE_FILE_MAX);
 	const char *authority = json_path_str(
 		authorities_generation(m->authorities, json_path_str(m->registry, "signing")),
 		"dcs.crt");
@@ -366,7 +373,13 @@ static void serve(struct node *n, int fd)
 		private_read(n->set.dir, "node.key", &key, NULL) != ERR_OK)
 		return;
 	buf_adds(&chain, authority);
-	wire_serve(fd, buf_str(&chain), buf_str(&key), handle, n);
+	struct wire_server server = { .chain = buf_str(&chain), .key = buf_str(&key) };
+	if (private_read(n->set.dir, "client.crt", &identity_crt, NULL) == ERR_OK &&
+		private_read(n->set.dir, "client.key", &identity_key, NULL) == ERR_OK) {
+		server.identity_crt = buf_str(&identity_crt);
+		server.identity_key = buf_str(&identity_key);
+	}
+	wire_serve(fd, &server, handle, n);
 }
 
 static void on_client(struct loop *l, int fd, short revents, void *arg)

@@ -15,6 +15,7 @@
 #include "worker/programs/etcd/managed/moves.h"
 #include "worker/programs/etcd/managed/private_files.h"
 #include "worker/programs/etcd/managed/site.h"
+#include "worker/programs/etcd/managed/site_reports.h"
 #include "worker/programs/etcd/state_files.h"
 
 #define ROUND_MS       5000
@@ -491,6 +492,7 @@ void managed_step(struct node *n)
 	else if (m->kill_ms != 0 && clock_boot_ms() >= m->kill_ms)
 		etcd_stop(&n->etcd, SIGKILL);
 	admission_open(n);
+	site_watcher_step(n);
 	if (!files_recovery_wanted(&n->set))
 		m->recovering = false;
 	else if (!m->recovering)

@@ -37,6 +37,9 @@ struct managed {
 		json_t *sent; /* the last description */
 		int64_t next_ms;
 		bool failed;
+		pid_t watcher; /* site_watcher.c, as the next two */
+		int watcher_fd;
+		int64_t watcher_next_ms;
 	} site;
 
 	struct { /* coordinator.c: since when each node has had its role and state */

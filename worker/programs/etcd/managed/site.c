@@ -132,6 +132,8 @@ enum err_code site_store(json_t *registry, const json_t *description, struct err
 	/* A late message must not bring back an authority that a leave has replaced. */
 	if (json_path_int(description, "epoch") < json_path_int(registry, "site.epoch"))
 		return ERR_OK;
+	if (known == NULL) /* The promotions of a former site do not count. */
+		json_object_del(registry, "site_order");
 	return json_object_set(registry, "site", (json_t *)description) == 0
 		       ? ERR_OK
 		       : err_set(err, ERR_NOMEM, 0, "out of memory");

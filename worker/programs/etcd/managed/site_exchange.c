@@ -6,13 +6,16 @@
 #include <sys/prctl.h>
 #include <unistd.h>
 
+#include "common/config/dynamic.h"
 #include "common/core/clock.h"
 #include "common/core/str.h"
 #include "common/core/wait.h"
 #include "common/ext/json.h"
+#include "common/ext/site_json.h"
 #include "worker/programs/etcd/managed/managed.h"
 #include "worker/programs/etcd/managed/private_files.h"
 #include "worker/programs/etcd/managed/site.h"
+#include "worker/programs/etcd/managed/site_reports.h"
 #include "worker/programs/etcd/managed/wire.h"
 
 #define DCS_MS	  8000
@@ -58,19 +61,50 @@ enum err_code site_set_slot(struct node *n, const char *scope, bool wanted, cons
 }
 
 /* A section with another slot is the user's, and may name any server. */
-static void follow_nodes(struct node *n, const struct entry *registry)
+static void follow_nodes(struct node *n, const struct entry *registry, struct entry *config)
 {
 	char key[4 * LIMIT_NAME];
-	AUTO(entry) config = { .doc = NULL };
 	json_auto_t *wanted = site_standby_section(registry->doc);
-	if (wanted == NULL || !entry_get(n, registry->base, config_key(n, key), &config))
-		return;
-	json_t *section = json_object_get(config.doc, "standby_cluster");
-	if (json_equal(json_object_get(section, "primary_slot_name"),
-		    json_object_get(wanted, "primary_slot_name")) &&
-		json_patch(section, wanted) && entry_put(n, key, &config, NULL) == ERR_OK)
+	json_t *section = json_object_get(config->doc, "standby_cluster");
+	if (wanted != NULL &&
+		json_equal(json_object_get(section, "primary_slot_name"),
+			json_object_get(wanted, "primary_slot_name")) &&
+		json_patch(section, wanted) &&
+		entry_put(n, config_key(n, key), config, NULL) == ERR_OK)
 		log_info("standby_cluster now names the nodes of the other site host=%s",
 			json_path_or_empty(wanted, "host"));
+}
+
+/* Keeps site_promotion in the configuration, and the highest order of each site in the registry. A
+ * write that fails is repeated by the next round. */
+static void keep_order(struct node *n, const struct entry *registry, struct entry *config)
+{
+	char key[4 * LIMIT_NAME];
+	json_auto_t *heard = site_reports_read(n, registry->doc);
+	struct site_order other = site_order_decode(json_object_get(heard, "other"));
+	struct site_order own = { .known = true,
+		.primary = !dynamic_is_standby_cluster(config->doc),
+		.promotion = site_promotion_in(config->doc),
+		.minimum_timeline = json_path_int(config->doc, "minimum_timeline") };
+	int64_t due =
+		site_promotion_due(own, site_order_decode(json_object_get(heard, "own")), other);
+	if (!other.known)
+		return;
+	if (due != own.promotion &&
+		json_object_set_new(config->doc, SITE_PROMOTION_KEY, json_integer(due)) == 0 &&
+		entry_put(n, config_key(n, key), config, NULL) == ERR_OK)
+		own.promotion = due;
+	json_auto_t *present = site_order_encode(own);
+	site_order_raise(heard, "own", present);
+	json_auto_t *order = json_pack("{s:O,s:O}", "own", json_object_get(heard, "own"), "other",
+		json_object_get(heard, "other"));
+	if (order == NULL || json_equal(order, json_object_get(registry->doc, "site_order")))
+		return;
+	AUTO(entry) next = *registry;
+	next.doc = json_copy(registry->doc);
+	if (json_object_set(next.doc, "site_order", order) == 0 &&
+		registry_put(n, &next, NULL) == ERR_OK)
+		managed_hurry(n);
 }
 
 /* ---- receiving ---- */
@@ -145,9 +179,15 @@ static bool send_description(const struct node *n, const json_t *description)
 void site_step(struct node *n, const struct entry *registry)
 {
 	struct managed *m = n->managed;
+	char key[4 * LIMIT_NAME];
+	AUTO(entry) config = { .doc = NULL };
 	if (json_object_get(registry->doc, "site") == NULL)
 		return;
-	follow_nodes(n, registry);
+	if (entry_get(n, registry->base, config_key(n, key), &config) &&
+		json_object_size(config.doc) > 0) {
+		follow_nodes(n, registry, &config);
+		keep_order(n, registry, &config);
+	}
 	if (m->site.pid != 0 || !authorities_complete(m->authorities, registry->doc))
 		return;
 	json_t *description = site_describe(registry->doc, m->authorities);
@@ -165,6 +205,11 @@ void site_step(struct node *n, const struct entry *registry)
 bool site_reaped(struct node *n, pid_t pid, int status)
 {
 	struct managed *m = n->managed;
+	if (m != NULL && m->site.watcher == pid) {
+		m->site.watcher = 0;
+		fd_close(&m->site.watcher_fd);
+		return true;
+	}
 	if (m == NULL || m->site.pid != pid)
 		return false;
 	if (status != 0 && !m->site.failed)

@@ -18,6 +18,8 @@
 #define CONNECT_MS  4000
 #define REQUEST_MS  5000
 #define MESSAGE_MAX (256 * 1024)
+/* A client that asks for this server name gets the certificate with the node's identity. */
+#define IDENTITY_NAME "identity.pgregent.internal"
 
 /* ---- sockets ---- */
 
@@ -107,7 +109,9 @@ unsigned wire_ports(const json_t *node, int out[static WIRE_PORTS_MAX])
 
 struct tls_link {
 	gnutls_session_t session;
-	gnutls_certificate_credentials_t credentials;
+	gnutls_certificate_credentials_t credentials, identity;
+	const struct wire_server *server; /* NULL on the client */
+	bool wants_identity;
 	int fd; /* borrowed, and not blocking */
 	int64_t until_ms;
 };
@@ -118,6 +122,8 @@ static void tls_link_done(struct tls_link *l)
 		gnutls_deinit(l->session);
 	if (l->credentials != NULL)
 		gnutls_certificate_free_credentials(l->credentials);
+	if (l->identity != NULL)
+		gnutls_certificate_free_credentials(l->identity);
 }
 
 /* Whether the call that returned rc is to be repeated. */
@@ -128,6 +134,25 @@ static bool again(const struct tls_link *l, ssize_t rc)
 	(void)!wait_ready(&(struct wait){ .until_ms = l->until_ms }, l->fd,
 		gnutls_record_get_direction(l->session) ? POLLOUT : POLLIN);
 	return true;
+}
+
+static int choose_certificate(gnutls_session_t session)
+{
+	struct tls_link *l = gnutls_session_get_ptr(session);
+	char name[sizeof(IDENTITY_NAME)];
+	size_t len = sizeof(name);
+	unsigned type = 0;
+	if (l->identity != NULL || l->server->identity_crt == NULL ||
+		gnutls_server_name_get(session, name, &len, &type, 0) < 0 ||
+		strcmp(name, IDENTITY_NAME) != 0)
+		return 0;
+	gnutls_datum_t crt = pki_datum(l->server->identity_crt);
+	gnutls_datum_t key = pki_datum(l->server->identity_key);
+	int rc = gnutls_certificate_allocate_credentials(&l->identity);
+	if (rc >= 0)
+		rc = gnutls_certificate_set_x509_key_mem(
+			l->identity, &crt, &key, GNUTLS_X509_FMT_PEM);
+	return rc < 0 ? rc : gnutls_credentials_set(session, GNUTLS_CRD_CERTIFICATE, l->identity);
 }
 
 static int handshake(struct tls_link *l, unsigned side, const char *crt, const char *key)
@@ -145,10 +170,16 @@ static int handshake(struct tls_link *l, unsigned side, const char *crt, const c
 		rc = gnutls_priority_set_direct(l->session, PRIORITIES, NULL);
 	if (rc >= 0)
 		rc = gnutls_credentials_set(l->session, GNUTLS_CRD_CERTIFICATE, l->credentials);
+	if (rc >= 0 && l->wants_identity)
+		rc = gnutls_server_name_set(
+			l->session, GNUTLS_NAME_DNS, IDENTITY_NAME, strlen(IDENTITY_NAME));
 	if (rc < 0)
 		return rc;
-	if (side == GNUTLS_SERVER)
+	if (side == GNUTLS_SERVER) {
 		gnutls_certificate_server_set_request(l->session, GNUTLS_CERT_REQUEST);
+		gnutls_session_set_ptr(l->session, l);
+		gnutls_handshake_set_post_client_hello_function(l->session, choose_certificate);
+	}
 	gnutls_transport_set_int(l->session, l->fd);
 	do
 		rc = gnutls_handshake(l->session);
@@ -196,6 +227,25 @@ static bool is_pinned(const struct tls_link *l, const char *pins)
 	       pki_signed_by(&chain[0], &chain[1]);
 }
 
+/* The handshake has proved that the peer has the private key of its certificate. */
+static void peer_key_of(const struct tls_link *l, char out[static PKI_HASH_TEXT])
+{
+	unsigned count = 0;
+	const gnutls_datum_t *peer = gnutls_certificate_get_peers(l->session, &count);
+	out[0] = '\0';
+	if (peer != NULL && count > 0)
+		pki_peer_key_id(&peer[0], out);
+}
+
+static bool is_expected(const struct tls_link *l, const struct wire_client *c)
+{
+	char key[PKI_HASH_TEXT];
+	if (c->server_key == NULL)
+		return c->any_server || is_pinned(l, c->pins);
+	peer_key_of(l, key);
+	return key[0] != '\0' && strcmp(key, c->server_key) == 0;
+}
+
 static json_t *exchange(
 	struct tls_link *l, const struct wire_client *c, const json_t *request, struct err *err)
 {
@@ -218,12 +268,15 @@ json_t *wire_call(const struct wire_client *c, const json_t *request, struct err
 	AUTO_FD fd = wire_connect(c->host, c->port, err);
 	if (fd < 0)
 		return NULL;
-	AUTO(tls_link) l = { .fd = fd, .until_ms = clock_boot_ms() + c->timeout_ms };
+	AUTO(tls_link)
+	l = { .fd = fd,
+		.until_ms = clock_boot_ms() + c->timeout_ms,
+		.wants_identity = c->server_key != NULL };
 	int rc = handshake(&l, GNUTLS_CLIENT, c->crt, c->key);
 	if (rc < 0)
 		err_set(err, ERR_PROTO, 0, "could not set up TLS with %s port %d: %s", c->host,
 			c->port, rc == GNUTLS_E_AGAIN ? "no response" : gnutls_strerror(rc));
-	else if (!c->any_server && !is_pinned(&l, c->pins))
+	else if (!is_expected(&l, c))
 		err_set(err, ERR_DENIED, 0, "%s port %d has a certificate of another authority",
 			c->host, c->port);
 	else
@@ -231,17 +284,13 @@ json_t *wire_call(const struct wire_client *c, const json_t *request, struct err
 	return NULL;
 }
 
-void wire_serve(int fd, const char *chain, const char *key, wire_handler handler, void *arg)
+void wire_serve(int fd, const struct wire_server *s, wire_handler handler, void *arg)
 {
-	AUTO(tls_link) l = { .fd = fd, .until_ms = clock_boot_ms() + REQUEST_MS };
-	char peer_key[PKI_HASH_TEXT] = "";
-	unsigned count = 0;
-	if (handshake(&l, GNUTLS_SERVER, chain, key) < 0)
+	AUTO(tls_link) l = { .fd = fd, .until_ms = clock_boot_ms() + REQUEST_MS, .server = s };
+	char peer_key[PKI_HASH_TEXT];
+	if (handshake(&l, GNUTLS_SERVER, s->chain, s->key) < 0)
 		return;
-	/* The handshake has proved that the client has the private key of this certificate. */
-	const gnutls_datum_t *peer = gnutls_certificate_get_peers(l.session, &count);
-	if (peer != NULL && count > 0)
-		pki_peer_key_id(&peer[0], peer_key);
+	peer_key_of(&l, peer_key);
 	json_auto_t *request = receive_json(&l);
 	if (request == NULL)
 		return;

@@ -10,9 +10,10 @@
 struct wire_client {
 	const char *host; /* an IP address */
 	int port;
-	const char *pins;      /* fingerprints of the authorities that may have signed the server */
-	bool any_server;       /* instead of pins, for a request without a secret */
-	const char *crt, *key; /* PEM of a client certificate; NULL = none */
+	const char *pins; /* fingerprints of the authorities that may have signed the server */
+	bool any_server;  /* instead of pins, for a request without a secret */
+	const char *server_key; /* instead of pins: the key that identifies the node */
+	const char *crt, *key;	/* PEM of a client certificate; NULL = none */
 	int timeout_ms;
 };
 /* Nothing is sent before the server has passed the check of pins. NULL with err: ERR_DENIED if it
@@ -21,8 +22,12 @@ json_t *wire_call(const struct wire_client *c, const json_t *request, struct err
 
 /* peer_key identifies the client's certificate, and is "" without one. */
 typedef json_t *(*wire_handler)(const json_t *request, const char *peer_key, void *arg);
-/* chain: the PEM of the server's certificate, followed by that of its authority. */
-void wire_serve(int fd, const char *chain, const char *key, wire_handler handler, void *arg);
+struct wire_server {
+	const char *chain,
+		*key; /* PEM of the server's certificate and its authority, and the key */
+	const char *identity_crt, *identity_key; /* for a client with server_key; may be NULL */
+};
+void wire_serve(int fd, const struct wire_server *s, wire_handler handler, void *arg);
 
 /* A listening socket, or -1 with errno. */
 int wire_listen(const char *host, int port);
