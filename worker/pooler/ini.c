@@ -23,7 +23,7 @@
 #define USERS_FILE	  "pgbouncer-users.txt"
 #define HBA_FILE	  "pgbouncer-hba.conf"
 #define LISTED_MAX	  1000
-#define INI_BYTES	  (256 * 1024)
+#define INI_BYTES	  (768 * 1024)
 #define MARK_PREFIX	  "pgregent-"
 #define MARK_DATA	  "_"
 #define MARK_RESTART_PART (sizeof(MARK_PREFIX) - 1 + 8)
@@ -104,15 +104,37 @@ static void add_tls(const struct pool *pool, struct buf *out)
 
 /* Connections to a lost node occupy the pool until TCP gives up, which must come before the
  * promotion of the next leader. */
-static void add_timeouts(const struct pool *pool, struct buf *out)
+static int64_t lost_peer_ms(const struct pool *pool)
 {
 	const struct settings *set = &pool->pooler->g->set;
 	int64_t timeout_ms = set->ttl_ms * 2 / 3;
 	/* The kernel counts from its first retransmission, which takes about the lease's margin. */
 	if (set->fast_failover_ms != 0 && short_lease_usable_ms(set->fast_failover_ms) < timeout_ms)
 		timeout_ms = short_lease_usable_ms(set->fast_failover_ms);
-	buf_addf(out, "tcp_user_timeout = %lld\ntcp_keepidle = %lld\n", (long long)timeout_ms,
-		(long long)(timeout_ms / 2000 + 1));
+	return timeout_ms;
+}
+
+static void add_timeouts(const struct pool *pool, struct buf *out)
+{
+	long long timeout_ms = lost_peer_ms(pool);
+	buf_addf(out, "tcp_user_timeout = %lld\ntcp_keepidle = %lld\n", timeout_ms,
+		timeout_ms / 2000 + 1);
+}
+
+/* The server needs the same limits. Otherwise the open transactions of a pooler whose machine is
+ * lost keep their locks for up to two hours. These are plain SET commands, because a query could
+ * run an operator of the database's owner as the pooler's role. */
+static void add_server_timeouts(const struct pool *pool, struct buf *out)
+{
+	long long timeout_ms = lost_peer_ms(pool), half_s = timeout_ms / 2000 + 1;
+	int32_t major = pool->pooler->pg->major;
+	buf_addf(out,
+		" connect_query='SET tcp_keepalives_idle = %lld; SET tcp_keepalives_interval = 1; "
+		"SET tcp_keepalives_count = %lld",
+		half_s, half_s);
+	if (major == 0 || major >= 12)
+		buf_addf(out, "; SET tcp_user_timeout = %lld", timeout_ms);
+	buf_adds(out, "'");
 }
 
 static bool is_plain_name(const char *name)
@@ -128,6 +150,7 @@ static void add_database(const struct pool *pool, const char *name, struct buf *
 	const struct pool_server *server = &pool->route.server;
 	buf_addf(out, "\n%s = host=%s port=%s auth_user=", name, server->host, server->port);
 	buf_add_quoted(out, '\'', pool->pooler->set.user);
+	add_server_timeouts(pool, out);
 }
 
 /* template1 has no auth_user: even a failed login would leave a connection to it, which blocks

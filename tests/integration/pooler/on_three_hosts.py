@@ -1,9 +1,13 @@
 """The program of test_pooler_hosts.py. It runs as PID 1 in namespaces of its own. usage: on_three_hosts.py DIRECTORY"""
+import contextlib
 import json
 import os
 import sys
+import threading
 import time
 import urllib.request
+
+import psycopg2
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path[:0] = [HERE + "/../lib", HERE + "/../../chaos"]
@@ -39,6 +43,25 @@ def load_on(*hosts):
     return Load([(host.address, PORT) for host in hosts], 3 * len(hosts), 0, 0.05)
 
 
+def lose_a_pooler_in_a_transaction(cluster):
+    """The server waits for the client of one transaction, and has an unacknowledged result for the other."""
+    leader, _, other = cluster.healthy()
+    idle, busy, survivor = (poolers.connect((host.address, PORT)) for host in (other, other, leader))
+    poolers.ask(idle, "BEGIN; SELECT pg_advisory_xact_lock(1)")
+    poolers.ask(survivor, "BEGIN; SELECT pg_advisory_xact_lock(2)")
+    threading.Thread(target=ask_in_vain, args=(busy, "BEGIN; SELECT pg_advisory_xact_lock(2)"), daemon=True).start()
+    wait_until(lambda: members.sql(leader, "SELECT 1 FROM pg_locks WHERE locktype = 'advisory' AND NOT granted"), BOUND, "a waiting statement")
+    other.power_off()
+    poolers.ask(survivor, "SELECT 1; COMMIT; SELECT 1")
+    wait_until(lambda: not members.sql(leader, "SELECT 1 FROM pg_locks WHERE locktype = 'advisory'"), BOUND, "the end of the lost pooler's locks")
+    other.power_on()
+
+
+def ask_in_vain(connection, statement):
+    with contextlib.suppress(psycopg2.Error):
+        poolers.ask(connection, statement)
+
+
 def main(directory):
     cluster = Cluster(members.Setup("etcd3", "strict", False, 12, 0, [], 0, 0, logs=directory))
     members.sql(cluster.roles[0], "CREATE ROLE app LOGIN PASSWORD '%s'" % poolers.PASSWORD)
@@ -61,6 +84,8 @@ def main(directory):
         cluster.switch.drop([])
         assert poolers.ask(idle, "SELECT host(inet_server_addr())") == [(leader.address,)]
     assert not beside_the_cut.errors(), beside_the_cut.errors()
+
+    lose_a_pooler_in_a_transaction(cluster)
 
     leader, standby, other = cluster.healthy()
     with load_on(standby, other) as through_the_loss:
