@@ -298,8 +298,10 @@ void inbox_open(struct worker *w)
 	w->vip = (struct vip){ .g = &w->g,
 		.store = &w->store,
 		.pooler = &w->pooler,
-		.arming = &w->fast_failover.arming };
+		.arming = &w->fast_failover.arming,
+		.heartbeat = &w->fast_failover.link.report };
 	w->explain.vip = &w->vip;
+	w->explain.vip_check = &w->vip_check;
 	w->explain.fast_failover = &w->fast_failover;
 	w->checks = (struct checks){ .g = &w->g,
 		.store = &w->store,
@@ -323,6 +325,7 @@ void inbox_open(struct worker *w)
 		.server = &w->server,
 		.requests = &w->requests,
 		.conditions = &w->explain.conditions,
+		.vip_offer = &w->vip.lease.offer,
 		.has_commit_module = &w->explain.vitals.has_commit_module,
 		.etcd_nodes = &w->etcd_nodes,
 		.fast_failover = &w->fast_failover,

@@ -80,7 +80,10 @@ static void after_turn(struct loop *l, void *arg)
 	site_follow(&w->server);
 	etcd_nodes_follow(&w->etcd_nodes);
 	pooler_follow(&w->pooler);
-	vip_follow(&w->vip);
+	vip_follow(&w->vip,
+		w->server.host.pg.state == PG_PROC_RUNNING && w->server.pg.role == PG_ROLE_PRIMARY);
+	vip_check_follow(&w->vip_check, &w->server, vip_seen_from_outside(&w->vip), explain_checked,
+		&w->explain);
 	citus_follow(w->server.citus, w->server.task == TASK_PROMOTE);
 	saved_follow(&w->explain);
 	postponed_follow(w);

@@ -136,6 +136,7 @@ void view_build(struct worker *w)
 	v->pg_upgrade = *pgu_facts_peek(srv);
 	v->restore = *restore_facts_peek(srv);
 	view_pg(srv, v);
+	v->service.lacks_vip = vip_needs_other_leader(&w->vip);
 	v->never_managed = w->config.never_managed;
 	v->repair = repair_facts_peek(srv);
 	v->recovery_settings_differ = differs;

@@ -29,6 +29,7 @@ struct worker {
 	struct pooler pooler;
 	struct fast_failover fast_failover;
 	struct vip vip;
+	struct vip_check vip_check;
 	struct server server;
 	struct config config;
 	struct requests requests;

@@ -1,15 +1,27 @@
 /* The values in MSG_VIP_ORDER and MSG_VIP_STATE (ipc_msgs.h). pgregent-vip answers each order with
  * the state of the address. */
 #pragma once
+#include <stdint.h>
 
 enum vip_op {
 	VIP_ASK = 1,
 	VIP_SET, /* add the address, or extend its lifetime, so that it is gone before until_ms */
 	VIP_REMOVE,
+	VIP_ANNOUNCE, /* as VIP_ASK, and tell the subnet if this machine has the address */
 };
 
-/* The kernel counts the lifetime of an address in whole seconds, and removes it up to 1 s late. */
-#define VIP_MARGIN_MS 1200
+/* The kernel counts the lifetime of an address in whole seconds, and removes the address late: by
+ * up to 1 s, or by the step of its timer wheel, which is up to an eighth of the lifetime. */
+#define VIP_MARGIN_MS	    1200
+#define VIP_WHEEL_MARGIN_MS 300
+
+/* The longest lifetime with which the address is gone within left_ms; 0 or less = there is none. */
+static inline int64_t vip_lifetime_s(int64_t left_ms)
+{
+	int64_t short_ms = left_ms - VIP_MARGIN_MS,
+		long_ms = (left_ms - VIP_WHEEL_MARGIN_MS) * 7 / 8;
+	return (short_ms < long_ms ? short_ms : long_ms) / 1000;
+}
 
 /* A bit of msg_welcome.poolers. A supervisor of an earlier release would kill a worker that sends
  * MSG_VIP_START. */

@@ -415,6 +415,7 @@ static void decode_vip(struct cluster *c, const struct dcs_kv *kv)
 		.served = json_is_true(json_object_get(v, "served")),
 		.holder_id = key_number(v, "id", INT64_MAX),
 		.epoch = key_number(v, "epoch", INT64_MAX),
+		.short_ms = key_number(v, "short_ms", LIMIT_SHORT_LEASE_MAX_MS),
 		.lease_ms = key_number(v, "lease_ms", VIP_LEASE_MAX_MS) };
 	if (key_text(v, "member", key.member, sizeof(key.member)) &&
 		key_text(v, "address", key.address, sizeof(key.address)))

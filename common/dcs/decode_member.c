@@ -68,6 +68,10 @@ static void decode_member_checks(struct member *m, const json_t *v)
 	m->service = str_eq(checks, "passed")	? SERVICE_PASSED
 		     : str_eq(checks, "failed") ? SERVICE_FAILED
 						: SERVICE_UNREPORTED;
+	const char *offer = json_path_str(v, "vip");
+	m->vip_offer = str_eq(offer, "ready")	? VIP_OFFER_READY
+		       : str_eq(offer, "fails") ? VIP_OFFER_FAILS
+						: VIP_OFFER_UNKNOWN;
 	m->collation_differs = json_is_true(json_object_get(v, "collation_differs"));
 	m->stray =
 		(struct stray_timeline){ .timeline = json_path_int(v, "promoted_by_hand.timeline"),

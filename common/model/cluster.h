@@ -61,6 +61,7 @@ struct member {
 	 * request in /failover, and can write to the DCS (X50). */
 	bool reports_switchover, switchover_seen;
 	enum service_report service;
+	enum vip_offer vip_offer;
 	struct stray_timeline stray;
 	bool collation_differs;	       /* it sorts text differently from the leader (X240) */
 	char cannot_reach[LIMIT_NAME]; /* the leader whose address takes no connection from it */

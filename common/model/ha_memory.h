@@ -164,7 +164,7 @@ struct ha_stall_memory {
 	int64_t busy_since_ms, busy_polled_ms;
 };
 
-enum ha_unfit_cause { UNFIT_NONE = 0, UNFIT_VOLUME, UNFIT_SESSIONS, UNFIT_ADDRESS };
+enum ha_unfit_cause { UNFIT_NONE = 0, UNFIT_VOLUME, UNFIT_SESSIONS, UNFIT_ADDRESS, UNFIT_VIP };
 
 /* The leader's PostgreSQL runs, and fails its service checks (X196). */
 struct ha_unfit_memory {

@@ -27,6 +27,8 @@ struct service_facts {
 	int64_t own_address_passed_ms; /* when the last check of it began, if that passed; else 0 */
 	/* Found only while the leader is in doubt: the address of another member takes one. */
 	bool reaches_a_member;
+	/* The virtual IP follows the leader, and this member could not serve it. */
+	bool lacks_vip;
 };
 
 /* The field service_checks of a member key. It is absent while no member has a failure to report,

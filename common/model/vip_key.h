@@ -10,6 +10,9 @@
 #define VIP_ADDRESS_BYTES 48
 #define VIP_LEASE_MAX_MS  86400000
 
+/* The field "vip" of a member key: whether that member could serve clients at the address. */
+enum vip_offer { VIP_OFFER_UNKNOWN = 0, VIP_OFFER_READY, VIP_OFFER_FAILS };
+
 struct vip_key {
 	int64_t version; /* 0 = the key does not exist */
 	/* The last holder has removed the address from its interface. */
@@ -20,5 +23,7 @@ struct vip_key {
 	char address[VIP_ADDRESS_BYTES];
 	/* The holder removes the address when the short lease of this epoch expires; 0 = none. */
 	int64_t epoch;
+	/* The holder removes the address so long after it sent this write; 0 = no such promise. */
+	int64_t short_ms;
 	bool served; /* the address was on the holder's interface when it wrote this */
 };

@@ -157,6 +157,20 @@ static const json_t *member_with_closed_pooler(const json_t *members)
 	return NULL;
 }
 
+/* Returns why no other member than the holder has opened a session through the virtual IP. Returns
+ * NULL if one has, or if none can check, as in a cluster of one member. */
+static const char *failure_through_vip(const json_t *members)
+{
+	const char *why = NULL;
+	for (size_t i = 0; i < json_array_size(members); i++) {
+		const json_t *check = json_path(json_array_get(members, i), "service_checks.vip");
+		if (str_eq(json_path_str(check, "result"), "passed"))
+			return NULL;
+		why = why != NULL ? why : json_path_str(check, "reason");
+	}
+	return why;
+}
+
 /* The leader is a running primary, and nothing stops all writes. */
 static json_t *assess_primary(const json_t *members, const json_t *leader, const json_t *conditions)
 {
@@ -165,7 +179,8 @@ static json_t *assess_primary(const json_t *members, const json_t *leader, const
 	const char *unchecked = failure_to_check(leader);
 	bool commits_wait = json_path_int(leader, "missing_standbys") > 0;
 	const json_t *closed = member_with_closed_pooler(members);
-	bool unknown = unchecked != NULL || commits_wait || closed != NULL;
+	const char *vip_failure = failure_through_vip(members);
+	bool unknown = unchecked != NULL || commits_wait || closed != NULL || vip_failure != NULL;
 	if (limit == NULL)
 		limit = condition_with(leader, 0, CONDITION_DATABASE_LACKS_SOFTWARE);
 	buf_adds(&text, limit != NULL ? "not for all clients: the primary is "
@@ -183,6 +198,9 @@ static json_t *assess_primary(const json_t *members, const json_t *leader, const
 	} else if (closed != NULL) {
 		buf_adds(&text, ", and the pooler's write port is not open on ");
 		assessment_add_name(&text, closed);
+	} else if (vip_failure != NULL) {
+		buf_adds(&text, ", and no session has opened through the virtual IP: ");
+		buf_add_shown(&text, vip_failure);
 	}
 	return assessment_answer(limit == NULL && !unknown ? json_true() : json_null(), &text);
 }

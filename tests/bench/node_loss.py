@@ -5,6 +5,7 @@ With --pooler, as many switchovers as runs follow, in which the errors of each c
 With --fast-failover each loss waits for the short lease, and with --etcd-leader the lost leader also leads etcd.
 With --pooler and --fast-failover, one more client uses only the pooler of each machine; the slower one of the surviving two counts.
 With --replica the machine of the etcd leader, a replica, is lost instead, and the primary must keep its leader key.
+With --holder each loss of the leader is followed by that of a replica that holds the virtual IP, whose median must not be longer.
 Root is needed. PGREGENT_BUILD names the directory of the programs. The exit status is 1 if a commit is lost,
 two machines had the virtual IP, a bound after the promotion is missed, or a switchover costs a client of the pooler an error."""
 import argparse
@@ -15,6 +16,7 @@ import os
 import pathlib
 import random
 import re
+import statistics
 import sys
 import tempfile
 import time
@@ -24,7 +26,7 @@ sys.path.insert(0, os.path.join(ROOT, "tests", "integration", "lib"))
 os.environ.setdefault("PGREGENT_BUILD", "build/release")
 import patroni_node_loss  # noqa: E402
 from features.drivers import PROGRAMS, Client, lost_commits, pgx_deadline_s, printed_strings, running_clients, wait_commits  # noqa: E402
-from features.one_address import VIP, AddressLog, install_authorities, printed_string  # noqa: E402
+from features.one_address import VIP, AddressLog, holders, install_authorities, printed_string  # noqa: E402
 from features.short_lease import is_etcd_leader, short_lease_of, wait_short_lease  # noqa: E402
 from namespaces.machines import CONFIG, STATE, Machine, create_application, etcdctl, leader_key, machines_on_bridge, wait_cluster  # noqa: E402
 from basics.util import remove_tree, wait_until  # noqa: E402
@@ -32,6 +34,7 @@ from basics.util import remove_tree, wait_until  # noqa: E402
 BOUNDS_S = {"first commit after the promotion": 3, "address after the promotion": 0.5}
 # A new cluster has work that does not recur, so the measurement at rest begins later.
 SETTLE_S = 30
+HOLDER_LOST = "without writes after the loss of a replica with the address"
 
 
 def cpu_ms(m: Machine, program: str) -> float:
@@ -114,13 +117,48 @@ def lose_machine(machines: list[Machine], args: argparse.Namespace, clients: lis
     return result
 
 
+def lose_holder(machines: list[Machine], clients: list[Client], addresses: AddressLog) -> dict[str, float]:
+    leader = wait_whole_cluster(machines)
+    (lost,) = wait_until(lambda: holders(machines), 120, "a member has the address", every=0.2)
+    if lost is leader:
+        switch_over(machines)
+        leader = wait_whole_cluster(machines)
+    # As in a loss of the leader, the lost machine does not lead etcd.
+    third = next(m for m in machines if m not in (leader, lost))
+    wait_until(lambda: move_etcd_leader(machines, third), 120, "the third machine leads etcd", every=0.2)
+    if short_lease_of(leader):
+        wait_short_lease(leader, 2)
+    wait_commits(clients)
+    time.sleep(random.uniform(0.2, 1.2))
+    assert holders(machines) == [lost], "the address has moved without a fault"
+    start = time.time()
+    lost.power_off()
+    clients = [c for c in clients if c.driver in PROGRAMS]
+    wait_commits(clients, bound=120)
+    result = {f"{c.driver}: {HOLDER_LOST}": c.longest_gap(start)[0] for c in clients}
+    lost.power_on()
+    addresses.watch(lost)
+    lost.start("pgregent", CONFIG)
+    return result
+
+
+def holder_costs_no_more(results: list[dict[str, float]]) -> bool:
+    names = [name for name in results[0] if name.endswith(HOLDER_LOST)]
+    return all(statistics.median(r[name] for r in results) <= statistics.median(r[name.replace(HOLDER_LOST, "without writes")] for r in results)
+               for name in names)
+
+
+def switch_over(machines: list[Machine]) -> None:
+    leader = wait_whole_cluster(machines)
+    wait_until(lambda: leader.run("pgregentctl", "status").returncode == 0, 120, lambda: leader.run("pgregentctl", "status").stdout, every=1)
+    successor = machines[leader.number % len(machines)]
+    assert "Successfully" in (said := leader.ok("pgregentctl", "switchover", "--candidate", successor.name, "--force")), said
+
+
 def switchovers_cost_no_error(machines: list[Machine], clients: list[Client], count: int) -> bool:
     before = {c: len(c.errors) for c in clients}
     for _ in range(count):
-        leader = wait_whole_cluster(machines)
-        wait_until(lambda: leader.run("pgregentctl", "status").returncode == 0, 120, lambda: leader.run("pgregentctl", "status").stdout, every=1)
-        successor = machines[leader.number % len(machines)]
-        assert "Successfully" in (said := leader.ok("pgregentctl", "switchover", "--candidate", successor.name, "--force")), said
+        switch_over(machines)
         wait_commits(clients)
     errors = {c: c.errors[before[c]:] for c in clients}
     for c in clients:
@@ -144,6 +182,7 @@ def main() -> int:
     parser.add_argument("--runs", type=int, default=100)
     parser.add_argument("--ttl", type=int, help="instead of the one that init sets")
     parser.add_argument("--replica", action="store_true")
+    parser.add_argument("--holder", action="store_true", help="implies --vip and --pooler")
     parser.add_argument("--vip", action="store_true")
     parser.add_argument("--pooler", action="store_true")
     parser.add_argument("--fast-failover", metavar="TIME")
@@ -153,6 +192,8 @@ def main() -> int:
     parser.add_argument("--patroni", type=int, metavar="RUNS", help="afterwards, so many losses in a cluster of Patroni")
     parser.add_argument("--rest", type=int, metavar="SECONDS", help="first measure the CPU time of the idle cluster for this long")
     args = parser.parse_args()
+    if args.holder:
+        args.vip = args.pooler = args.no_switchovers = True
     base = tempfile.mkdtemp(prefix="pgregent-node-loss.", dir="/tmp")
     print("logs: " + base)
     results: list[dict[str, float]] = []
@@ -182,8 +223,9 @@ def main() -> int:
         with running_clients(strings, leader.disk + STATE, pgx_deadline_s(leader)) as clients:
             for run in range(args.runs):
                 results.append(lose_machine(machines, args, clients, addresses))
+                results[-1] |= lose_holder(machines, clients, addresses) if args.holder else {}
                 print(f"run {run + 1}: " + ", ".join(f"{name} {seconds:.2f} s" for name, seconds in results[-1].items()), flush=True)
-            within = summarize(results)
+            within = summarize(results) and holder_costs_no_more(results)
             if args.pooler and not args.no_switchovers:
                 within &= switchovers_cost_no_error(machines, clients, args.runs)
         lost = lost_commits(clients, wait_cluster(machines, "Quorum Standby"))

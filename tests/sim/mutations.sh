@@ -16,7 +16,7 @@ build=${BUILD:-build/release}
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 tar -cf - --exclude=./build --exclude=./.git . | tar -xf - -C "$work"
-mkdir -p "$work/original" && cp -a --parents worker/ha worker/programs/heartbeat supervisor common/model "$work/original"
+mkdir -p "$work/original" && cp -a --parents worker/ha worker/programs/heartbeat supervisor common/model common/core "$work/original"
 mkdir -p "$work/build" && [ -d "$build" ] && cp -a "$build" "$work/build/"
 
 table() {
@@ -55,6 +55,21 @@ failsafe: the next worker asks nobody beside the map (X74) | worker/ha/failsafe/
 failsafe: nobody empties the map (X71) | worker/ha/failsafe/failsafe.c | plan_add(s, HA_EMPTY_FAILSAFE)->cas.version = s->c->failsafe_version; | (void)s;
 service: a leader that fails its checks stays (X196) | worker/ha/outage/unfit_leader.c | return unfit_may_step_down(s) && s->m->unfit.cause != UNFIT_NONE | return false && s->m->unfit.cause != UNFIT_NONE
 service: a standby need not pass its checks (X196) | worker/ha/outage/unfit_leader.c | m->service == SERVICE_PASSED && | true &&
+vip: the leader does not wait for the lease (S30) | worker/ha/lease/vip_lease.c | f->c->vip.released || is_due(t, lease_end_ms(t)); | f->c->vip.released || is_due(t, lease_end_ms(t) - 5000);
+vip: the key is released before the address is removed (S30) | worker/ha/lease/vip_lease.c | } else if (l->gone_ms != 0) {@@NL@@		remove_address(t); | } else if (l->gone_ms != 0 && !is_mine) {@@NL@@		remove_address(t);
+vip: a replica does not keep its promise (S30) | worker/ha/lease/vip_lease.c | if (l->promised_ms == 0 || | if (true ||
+vip: a fenced leader keeps the address (S30) | worker/ha/lease/vip_lease.c | f->withdraws || f->arming->expired | f->withdraws
+vip: a new worker keeps the address of a fenced leader (S30) | worker/ha/lease/vip_lease.c | if (l->inherited && short_ms != 0 && | if (false &&
+vip: a new worker keeps the address of another holder (S30) | worker/ha/lease/vip_lease.c | l->gone_ms = max64(l->gone_ms, t->now_ms + key->lease_ms); | l->inherited = str_eq(key->member, t->f->name) && !key->released;
+vip: the kernel is taken to be at most 1 s late (S30) | common/core/vip_contract.h | short_ms < long_ms ? short_ms : long_ms | short_ms
+vip: a dead link does not count (V30) | worker/ha/lease/vip_lease.c | if (link_fails || | if (false ||
+vip: a dead pooler does not count (V30) | worker/ha/lease/vip_lease.c | || pooler_fails || | ||
+vip: a leader that cannot serve passes no lease on (V30) | worker/ha/lease/vip_lease.c | (takes || passes_on) && | takes &&
+vip: a replica makes no promise (V30) | worker/ha/lease/vip_lease.c | return promises ? | return false ?
+vip: an election in the DCS moves the address | worker/ha/lease/vip_lease.c | heard_holder_ms(t) + key->short_ms / 2 | 0
+vip: the leader does not give way (X275) | worker/ha/outage/unfit_leader.c | i = 0; s->v->service.lacks_vip && | i = 0; false &&
+vip: the leader gives way to a member without the address (X275) | worker/ha/outage/unfit_leader.c | if (m->vip_offer != VIP_OFFER_READY || | if (false ||
+vip: a standby without the address races like any other (X276) | worker/ha/election/race.c | i = 0; s->v->service.lacks_vip && | i = 0; false &&
 race: a member that sorts text differently leads (X240) | common/model/may_lead.c | found |= LEAD_COLLATION; | found |= 0;
 leave: a leaving standby stays synchronous (X230) | worker/ha/sync/sync_state.c | !must_leave_sync(s, m) | true
 leave: a leaving member races like any other (X231) | worker/ha/election/race.c | s->m->race.leaving_ms + s->set->ttl_ms | s->m->race.leaving_ms | worker/ha/eligibility/peers.c | if (cluster_is_leaving(s->c, p->name)) | if (false)

@@ -69,6 +69,9 @@ enum sim_kind {
 	EV_HEARTBEAT_REPORT, /* at the worker */
 	EV_SHORT_LEASE,	     /* at the worker: a time of its rules has come */
 	EV_GRANT,	     /* at the supervisor; a: epoch; b: when the request was sent */
+	/* the virtual IP, at the worker */
+	EV_VIP_STATE, /* a: serial of the order; b: 1 = present, 2 = failed */
+	EV_VIP_TIMER,
 };
 
 struct sim_config {
@@ -81,6 +84,7 @@ struct sim_config {
 	bool empty;	       /* begins without a cluster: somebody has to make one */
 	unsigned store_traits; /* enum sim_trait */
 	bool service_checks;
+	enum { SIM_VIP_NONE, SIM_VIP_LEADER, SIM_VIP_POOLER } vip; /* what it follows */
 	bool short_copies; /* what is rewound is consistent only with WAL of its leader */
 	bool unkind;	   /* sim_unkind.c */
 	int64_t duration_ms, heal_ms;
@@ -95,6 +99,16 @@ struct sim_stop {
 	/* At the last start: all that was to stop was down, and all standbys had the leader's WAL.
 	 */
 	bool was_down, was_complete;
+};
+
+/* What the clients of the virtual IP see. */
+struct sim_vip {
+	int announced_by, served_by;
+	unsigned moves;
+	bool was_served;
+	int64_t looked_ms;
+	int64_t outage_ms, longest_outage_ms; /* only while a primary runs */
+	int64_t unserved_ms;		      /* only while a member could have served */
 };
 
 struct sim {
@@ -118,6 +132,7 @@ struct sim {
 	struct sim_checks checks;
 	struct sim_ops ops;
 	struct sim_stop stop;
+	struct sim_vip vip;
 	bool healed;
 	uint64_t events, turns, commits, acks, promotions, revocations;
 };
@@ -195,6 +210,17 @@ void short_lease_describe_member(const struct sim_node *n, struct member *m);
 enum dcs_outcome short_lease_revoke(struct sim *s, const struct sim_op *op);
 void heartbeat_start(struct sim *s, int node);
 void heartbeat_event(struct sim *s, const struct sim_event *ev);
+
+/* sim_vip.c: the virtual IP */
+#define VIP_SEEDS_FROM 3750000000ull
+#define VIP_SEEDS_TO   3799999999ull
+void vip_profile(struct sim *s, uint64_t seed);
+void vip_fault(struct sim *s, const struct sim_fault *f, bool begin);
+void vip_follow(struct sim *s, int node); /* after each event of its worker */
+void vip_event(struct sim *s, const struct sim_event *ev);
+void vip_worker_gone(struct sim *s, int node);
+enum dcs_outcome vip_key_write(struct sim *s, struct sim_op *op);
+void vip_check_served(struct sim *s); /* several times a second */
 
 /* sim_unkind.c: steps that never end, connections that linger, facts that are not true */
 void unkind_profile(struct sim *s, uint64_t seed);

@@ -437,6 +437,7 @@ void dcs_apply(struct sim *s, struct sim_op *op)
 	case DCS_SET_PG_UPGRADE:
 		op->outcome = !may_write(s, op) ? DCS_CONFLICT : ops_key_write(s, op);
 		break;
+	case DCS_SET_VIP: op->outcome = vip_key_write(s, op); break;
 	case DCS_REVOKE: op->outcome = short_lease_revoke(s, op); break;
 	default: op->outcome = on_plain(s, op); break;
 	}

@@ -63,6 +63,7 @@ struct sim_op {
 	struct member member;
 	struct history_row *history;
 	unsigned history_count;
+	struct vip_key vip;
 	const struct restore *restore;
 	const struct pg_upgrade *upgrade;
 	/* answer */

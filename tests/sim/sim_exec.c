@@ -135,8 +135,8 @@ static uint64_t hash_tags(const struct tags *t)
 static uint64_t hash_parts(const struct member *m)
 {
 	return (m->has_heartbeat ? heartbeat_id(m->heartbeat_key) << 24 : 0) +
-	       ((uint64_t)m->collation_differs << 49) + ((uint64_t)m->service << 50) +
-	       ((uint64_t)m->cannot_reach[0] << 52) +
+	       ((uint64_t)m->vip_offer << 47) + ((uint64_t)m->collation_differs << 49) +
+	       ((uint64_t)m->service << 50) + ((uint64_t)m->cannot_reach[0] << 52) +
 	       (uint64_t)(m->restore_id * RESTORE_PART_COUNT + m->restore_part) * 1000003 +
 	       (uint64_t)(m->pg_upgrade_id * PGU_PART_COUNT + m->pg_upgrade_part);
 }
@@ -165,6 +165,7 @@ static void touch_member(struct sim *s, int node)
 	ops_describe_member(&v, m);
 	service_describe_member(n, m);
 	short_lease_describe_member(n, m);
+	m->vip_offer = w->vip.lease.offer;
 	m->checkpoint_pending = v.lock == LOCK_HELD && w->memory.rewind.state != REWIND_CHECKPOINT;
 	if (w->task.kind == TASK_NONE && v.sql->valid) {
 		m->timeline = v.sql->timeline;

@@ -265,7 +265,7 @@ void fault_event(struct sim *s, unsigned index, bool begin)
 	struct sim_fault *f = &s->faults.list[index];
 	rules_new_fact(s);
 	if (begin) {
-		int leader = dcs_leader_node(s);
+		int leader = f->node == FAULT_ON_HOLDER ? s->vip.announced_by : dcs_leader_node(s);
 		f->hit = f->node >= 0 ? f->node : (int8_t)leader;
 		if (f->hit < 0)
 			f->hit = (int8_t)(f->arg % s->cfg.member_count);
@@ -280,6 +280,8 @@ void fault_event(struct sim *s, unsigned index, bool begin)
 		dcs_put_leaving(s, f->hit, begin);
 	else if (f->kind >= FAULT_KILL_HEARTBEAT)
 		short_lease_fault(s, f, begin);
+	else if (f->kind >= FAULT_LINK_DOWN)
+		vip_fault(s, f, begin);
 	else if (f->kind >= FAULT_OP_STOP)
 		stop_fault(s, f, begin);
 	else if (f->kind >= FAULT_VOLUME_FAILS)
@@ -352,6 +354,7 @@ bool fault_is_instant(enum sim_fault_kind k)
 	case FAULT_KILL_DEADMAN:
 	case FAULT_KILL_API:
 	case FAULT_KILL_HEARTBEAT:
+	case FAULT_KILL_VIP:
 	case FAULT_PG_CRASH:
 	case FAULT_STORE_LEADER:
 	case FAULT_STORE_REVOKES:

@@ -29,6 +29,7 @@
 	X(REPLICATION_CUT) X(REPLAY_SLOW) X(NEW_ADDRESS) X(SSN_OVERRIDDEN) X(IMPOSTOR) \
 	X(OP_RESTORE) X(OP_PG_UPGRADE) X(OP_BACK) \
 	X(VOLUME_FAILS) X(ADDRESS_LOST) X(OTHER_COLLATION) X(OP_STOP) X(OP_STOP_MEMBER) \
+	X(LINK_DOWN) X(POOLER_DOWN) X(KILL_VIP) X(STOP_VIP) \
 	X(KILL_HEARTBEAT) X(STOP_HEARTBEAT) X(OP_LEAVE)
 /* clang-format on */
 
@@ -40,6 +41,8 @@ enum sim_fault_kind {
 	/* What comes later is planned by streams of its own: seeds keep their meaning. */
 	FAULT_PLANNED = FAULT_OP_SHUTDOWN + 1,
 };
+
+#define FAULT_ON_HOLDER (-2) /* as a node: the member that has announced the virtual IP last */
 
 struct sim_fault {
 	enum sim_fault_kind kind;

@@ -13,6 +13,7 @@
 #define SHORT_SEEDS	  4500u
 #define OPERATIONS_SHARE  10 /* one in so many of these seeds also runs with --operations */
 #define SHORT_LEASE_SHARE 25 /* and for one in so many, a seed with fast_failover runs */
+#define VIP_SHARE	  25 /* and one with a virtual IP */
 
 struct run {
 	struct sim *sim;
@@ -227,6 +228,11 @@ static uint64_t short_lease_seed(uint64_t seed)
 	return SHORT_LEASE_SEEDS_FROM + seed % (SHORT_LEASE_SEEDS_TO - SHORT_LEASE_SEEDS_FROM + 1);
 }
 
+static uint64_t vip_seed(uint64_t seed)
+{
+	return VIP_SEEDS_FROM + seed % (VIP_SEEDS_TO - VIP_SEEDS_FROM + 1);
+}
+
 /* Every scenario, the corpus, then a number of seeds. The first seed is printed: --from repeats the
  * run. */
 static int run_short(struct run *r, uint64_t seeds, uint64_t from)
@@ -244,6 +250,8 @@ static int run_short(struct run *r, uint64_t seeds, uint64_t from)
 		corpus_history(r, seed + i, profiles[PROFILE_OPERATIONS].option);
 	for (uint64_t i = 0; i < seeds / SHORT_LEASE_SHARE && r->failed < 50; i++)
 		history(r, short_lease_seed(seed + i), NULL);
+	for (uint64_t i = 0; i < seeds / VIP_SHARE && r->failed < 50; i++)
+		history(r, vip_seed(seed + i), NULL);
 	printf("base seed %llu (again: --short --from %llu): %llu fresh histories after %llu of "
 	       "scenarios and corpus\n",
 		(unsigned long long)seed, (unsigned long long)seed,
@@ -338,6 +346,9 @@ static int until_caught(struct run *r, uint64_t count, uint64_t from)
 		for (uint64_t i = from; i < from + count && !caught; i++)
 			caught = !history(r, i, NULL);
 	}
+	chosen_profile = PROFILE_PLAIN;
+	for (uint64_t i = from; i < from + count && !caught; i++)
+		caught = !history(r, vip_seed(i), NULL);
 	if (caught)
 		printf("caught after %llu by %s\n", (unsigned long long)(r->passed + r->failed),
 			r->first);

@@ -87,6 +87,7 @@ void node_power(struct sim *s, int node, bool on)
 		marks_node_off(s, node);
 		memset(&n->sup, 0, sizeof(n->sup));
 		memset(&n->dm, 0, sizeof(n->dm));
+		n->vip.kernel_ms = 0;
 		n->vm_paused = false;
 		n->on = false;
 		return;
@@ -110,7 +111,7 @@ static void release_kept(struct sim *s, struct sim_process *p)
 			struct sim_event ev = p->kept[i];
 			bool timer = ev.kind == EV_GUARD_TICK || ev.kind == EV_KEEPER ||
 				     ev.kind == EV_TURN || ev.kind == EV_HEARTBEAT_TICK ||
-				     ev.kind == EV_SHORT_LEASE;
+				     ev.kind == EV_SHORT_LEASE || ev.kind == EV_VIP_TIMER;
 			if (timer != (timers == 1))
 				continue;
 			ev.at_ms = s->now_ms;
@@ -144,6 +145,8 @@ void node_kill(struct sim *s, int node, enum sim_proc proc)
 		return;
 	sim_log(s, node, "process %d killed", proc);
 	process_down(&n->procs[proc]);
+	if (proc == PROC_SUP || proc == PROC_WORKER)
+		vip_worker_gone(s, node);
 	if (n->patroni) {
 		process_down(&n->procs[PROC_WORKER]);
 		process_down(&n->procs[PROC_API]);

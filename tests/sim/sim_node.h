@@ -9,6 +9,7 @@
 #include "tests/sim/sim_traits.h"
 #include "worker/ha/switchover/demotion.h"
 #include "worker/ha/lease/revocation.h"
+#include "worker/ha/lease/vip_lease.h"
 #include "worker/programs/heartbeat/exchange.h"
 
 enum sim_proc {
@@ -91,6 +92,7 @@ enum req_use {
 	REQ_LOOK,
 	REQ_CLAIM,
 	REQ_POSITION,
+	REQ_VIP,
 	REQ_PHASE, /* of /restore or /pg_upgrade, as the rules ask */
 	REQ_STEP,  /* by a step of these operations */
 };
@@ -165,7 +167,21 @@ struct sim_short_lease {
 	uint32_t order_id;
 };
 
+/* Times are local, except disturbed_ms. */
+struct sim_vip_machine {
+	int64_t kernel_ms, timer_ms; /* when the kernel removes the address, and pgregent-vip */
+	int64_t disturbed_ms;	     /* when the worker or pgregent-vip last did not run */
+	bool link_down, pooler_down, hangs;
+};
+
+struct sim_vip_worker {
+	struct vip_lease lease;
+	enum vip_op order; /* that has no response yet */
+	int64_t serial, ordered_ms, starts_ms, wake_ms;
+};
+
 struct sim_worker {
+	struct sim_vip_worker vip;
 	struct sim_short_lease short_lease;
 	struct sim_layer layer;
 	struct sim_hearing hearing;
@@ -285,6 +301,7 @@ struct sim_node {
 	struct sim_process procs[PROC_COUNT];
 	struct sim_enforcer sup, dm;
 	struct sim_heartbeat heartbeat;
+	struct sim_vip_machine vip;
 	struct sim_pg pg;
 	struct sim_op_node ops;
 	enum exit_class exit_class;

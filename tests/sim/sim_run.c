@@ -162,6 +162,7 @@ void sim_build(struct sim *s, uint64_t seed, const struct sim_fault_mask *drop)
 	service_profile(s, seed);
 	stop_profile(s, seed);
 	short_lease_profile(s, seed);
+	vip_profile(s, seed);
 	traits_draw(s, seed);
 	s->cfg.short_copies = seed >= SHORT_COPIES_FROM && seed % 4 == 0;
 	if (drop)
@@ -218,6 +219,7 @@ static void client(struct sim *s)
 	restore_archive(s);
 	service_tick(s);
 	check_serves(s);
+	vip_check_served(s);
 	sim_at(s, s->now_ms + sim_range(&s->rng, 100, 500), EV_CLIENT, -1, 0, 0, NULL);
 }
 

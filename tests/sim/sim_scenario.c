@@ -48,7 +48,9 @@ static bool read_fault(struct sim_scenario *sc, char **rest, const char **bad)
 		else if (strcmp(key, "for") == 0)
 			f->for_ms = ms(value);
 		else if (strcmp(key, "on") == 0)
-			f->node = (int8_t)(strcmp(value, "leader") == 0 ? -1 : sim_index(value));
+			f->node = (int8_t)(strcmp(value, "leader") == 0	  ? -1
+					   : strcmp(value, "holder") == 0 ? FAULT_ON_HOLDER
+									  : sim_index(value));
 		else if (strcmp(key, "arg") == 0)
 			f->arg = (uint32_t)strtoul(value, NULL, 0);
 		else
@@ -79,6 +81,10 @@ static bool read_expect(struct sim_scenario *sc, char **rest)
 		sc->promotions_max = (int)strtol(value, NULL, 10);
 	else if (strcmp(what, "outage") == 0 && value)
 		sc->outage_max_ms = ms(value);
+	else if (strcmp(what, "vip_outage") == 0 && value)
+		sc->vip_outage_max_ms = ms(value);
+	else if (strcmp(what, "vip_moves") == 0 && value)
+		sc->vip_moves = (int)strtol(value, NULL, 10);
 	else if (strcmp(what, "phase") == 0 && value)
 		snprintf(sc->phase, sizeof(sc->phase), "%s", value);
 	else if (strcmp(what, "kept") == 0)
@@ -172,7 +178,7 @@ static void defaults(struct sim_scenario *sc, const char *path)
 	sc->member_count = 3;
 	sc->heal_ms = 420000;
 	sc->end_ms = 600000;
-	sc->promotions_min = sc->promotions_max = -1;
+	sc->promotions_min = sc->promotions_max = sc->vip_moves = -1;
 	sc->set = (struct settings){ .ttl_ms = 30000,
 		.loop_wait_ms = 10000,
 		.retry_timeout_ms = 10000,
@@ -216,6 +222,9 @@ bool scenario_read(const char *path, struct sim_scenario *out)
 				out->upstream[sim_index(value)] = from[0];
 			else if (two && strcmp(key, "priority") == 0)
 				out->priority[sim_index(value)] = (uint8_t)strtoul(from, NULL, 10);
+			else if (value && strcmp(key, "vip") == 0)
+				out->vip = strcmp(value, "pooler") == 0 ? SIM_VIP_POOLER
+									: SIM_VIP_LEADER;
 			else
 				ok = value && read_setting(out, key, value);
 		}
@@ -242,6 +251,7 @@ void scenario_apply(struct sim *s, const struct sim_scenario *sc)
 		s->settings[1].primary_outage_timeout_ms = sim_outage_timeout_ms(&sc->set);
 	s->settings_count = 1;
 	s->cfg.unkind = sc->unkind;
+	s->cfg.vip = sc->vip;
 	s->cfg.empty = sc->empty;
 	s->cfg.remote = sc->remote || sc->set.standby_cluster;
 	s->cfg.archiving = sc->archiving;
@@ -273,8 +283,21 @@ void scenario_apply(struct sim *s, const struct sim_scenario *sc)
 					 sc->faults[i].kind == FAULT_OTHER_COLLATION;
 }
 
+static void judge_vip(struct sim *s, const struct sim_scenario *sc)
+{
+	if (sc->vip_outage_max_ms && s->vip.longest_outage_ms > sc->vip_outage_max_ms)
+		violation(s, "EXPECT",
+			"the virtual IP was not served for %" PRId64 " ms, at most %" PRId64
+			" expected",
+			s->vip.longest_outage_ms, sc->vip_outage_max_ms);
+	if (sc->vip_moves >= 0 && (int)s->vip.moves != sc->vip_moves)
+		violation(s, "EXPECT", "the virtual IP moved %u times, %d expected", s->vip.moves,
+			sc->vip_moves);
+}
+
 void scenario_judge(struct sim *s, const struct sim_scenario *sc)
 {
+	judge_vip(s, sc);
 	int promotions = (int)s->promotions;
 	if (sc->promotions_max >= 0 && promotions > sc->promotions_max)
 		violation(s, "EXPECT", "%d promotions, at most %d expected", promotions,

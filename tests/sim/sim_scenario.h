@@ -9,14 +9,15 @@
  *   standby 0|1  remote 0|1  archiving 0|1    no_leader 0|1 (replicas from a backup)
  *   short_copies 0|1 (what was rewound needs WAL of its leader)
  *   logical_slots 0|1    patroni NODE (it runs Patroni's rules; asynchronous clusters only)
- *   fast_failover S
- *   fault KIND at S [for S] [on NODE|leader] [arg N]
+ *   fast_failover S    vip leader|pooler
+ *   fault KIND at S [for S] [on NODE|leader|holder] [arg N]
  *   last_leader_timeout S (one ttl unless given)    outage_timeout S    unkind 0|1
  *   expect kept (the leader at the end has every acknowledged commit)
  *   expect no_failover | failover | promotions N (at most) | outage S (acknowledged commits) */
 /* Also: priority NODE N (failover_priority), expect leader NODE, expect follower NODE (at
  * the end), expect on_stop NODE, expect streams NODE (just before the heal),
  * expect stopped, expect complete (at the last start: see struct sim_stop),
+ * expect vip_outage S (at most, while a primary runs), expect vip_moves N,
  * expect phase WORD (at the end, of the last restore or major upgrade). */
 #pragma once
 #include <stdbool.h>
@@ -50,8 +51,11 @@ struct sim_scenario {
 	int promotions_min, promotions_max; /* -1 = not judged; the first election counts as one */
 	char leader, follower;		    /* leads at the end, does not; 0 = not judged */
 	int64_t outage_max_ms;		    /* 0 = not judged */
-	char on_stop; /* a rule calls on_stop once on this member; 0 = not judged */
-	char streams; /* this member streams when the faults end; 0 = not judged */
+	char on_stop;		   /* a rule calls on_stop once on this member; 0 = not judged */
+	char streams;		   /* this member streams when the faults end; 0 = not judged */
+	unsigned vip;		   /* as in struct sim_config */
+	int vip_moves;		   /* -1 = not judged */
+	int64_t vip_outage_max_ms; /* 0 = not judged */
 	bool kept, stopped, complete;
 	char phase[16];	     /* "" = not judged */
 	bool no_hand;	     /* nobody had to remove /initialize (V10) */

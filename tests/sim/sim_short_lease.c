@@ -176,7 +176,11 @@ void short_lease_follow(struct sim *s, int node)
 		return;
 	follow_process(s, node, now_ms);
 	int64_t wake_ms = follow_arming(s, node, &f, now_ms);
-	if (revocation_step(&sl->revocation, &f, now_ms, &delete_ms)) {
+	bool was_sent = sl->revocation.delete_at_ms != 0 && sl->revocation.freed_ms == 0;
+	bool is_due = revocation_step(&sl->revocation, &f, now_ms, &delete_ms);
+	if (was_sent && sl->revocation.freed_ms != 0)
+		n->w.vip.lease.fenced_epoch = sl->revocation.version;
+	if (is_due) {
 		struct sim_op *op = store_op(s, node, DCS_REVOKE);
 		op->version = sl->revocation.version;
 		store_submit(

@@ -173,6 +173,10 @@ static void finish(
 			node_turn_soon(s, node, 0);
 		}
 		break;
+	case REQ_VIP:
+		vip_take_outcome(&w->vip.lease, outcome == HA_OUT_OK ? op->new_version : 0,
+			node_clock(s, node));
+		break;
 	case REQ_PHASE:
 	case REQ_STEP: ops_answer(s, node, &req, outcome); break;
 	case REQ_NONE:
@@ -248,7 +252,7 @@ static void answered(struct sim *s, int node, struct sim_op *op)
 		return;
 	struct sim_request req = op->answered ? (struct sim_request){ 0 } : take(w, op->id);
 	if (req.use != REQ_NONE) {
-		w->store_failing_ms = 0;
+		w->store_failing_ms = req.use == REQ_VIP ? w->store_failing_ms : 0;
 		traits_answer(s, node, op, &req);
 		if (op->lease_gone && op->session == w->session)
 			w->session = dcs_session_new(s, node);
@@ -266,6 +270,10 @@ static void deadline(struct sim *s, int node, uint32_t id)
 	struct sim_request req = take(w, id);
 	if (req.use == REQ_NONE)
 		return;
+	if (req.use == REQ_VIP) { /* the worker does not judge the DCS by these writes */
+		finish(s, node, req, HA_OUT_UNKNOWN, NULL);
+		return;
+	}
 	if (!w->store_failing_ms)
 		w->store_failing_ms = req.sent_local_ms;
 	/* The store counts as failing from then on: the rules want to know at once. */

@@ -298,6 +298,8 @@ void view_build(struct sim *s, int node, struct ha_view *v, const struct ha_resu
 	hang_view(s, node, v);
 	if (w->service.generation == n->pg.generation)
 		v->service = w->service.facts;
+	v->service.lacks_vip =
+		s->cfg.vip == SIM_VIP_LEADER && w->vip.lease.offer == VIP_OFFER_FAILS;
 	topo_view(s, node, v);
 	unkind_view(s, node, v, &scratch.sql);
 	v->request = w->request;

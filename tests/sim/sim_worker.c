@@ -435,10 +435,12 @@ void worker_event(struct sim *s, const struct sim_event *ev)
 	case EV_EXEC: exec_plan(s, ev->node); break;
 	case EV_PEER_ANSWER:
 	case EV_PEER_REQUEST: peer_event(s, ev); break;
+	case EV_VIP_STATE: vip_event(s, ev); break;
 	case EV_HEARTBEAT_REPORT: short_lease_take_report(s, ev->node); break;
 	default: break;
 	}
 	short_lease_follow(s, ev->node);
+	vip_follow(s, ev->node);
 }
 
 void worker_start(struct sim *s, int node)
@@ -446,6 +448,7 @@ void worker_start(struct sim *s, int node)
 	struct sim_node *n = &s->nodes[node];
 	struct sim_worker *w = &n->w;
 	marks_worker_gone(s, node);
+	vip_worker_gone(s, node);
 	snapshot_drop(s, w->snap);
 	uint32_t next_id = w->next_id;
 	memset(w, 0, sizeof(*w));

@@ -9,6 +9,7 @@
 #include "worker/peers/etcd_nodes.h"
 #include "worker/peers/reports.h"
 #include "worker/requests/requests.h"
+#include "worker/server/health/vip_check.h"
 #include "worker/vip/vip.h"
 
 #define EXPLAIN_WAITERS 4 /* pgregent-api has one request of each kind under way */
@@ -82,6 +83,7 @@ struct explain {
 	struct requests *requests;
 	struct etcd_nodes *etcd_nodes;
 	const struct vip *vip;
+	struct vip_check *vip_check;
 	const struct fast_failover *fast_failover;
 	const struct ha_view *view; /* of the last decision */
 

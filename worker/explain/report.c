@@ -210,6 +210,7 @@ static json_t *member_report(const struct explain *ex)
 	add_postgres(ex, out);
 	json_object_set_new(out, "service_checks", service_checks_report(ex->server));
 	vitals_report_failure(ex, json_object_get(out, "service_checks"));
+	vip_check_report(ex->vip_check, json_object_get(out, "service_checks"));
 	json_object_set_new(out, "etcd_nodes", etcd_nodes_describe(ex->etcd_nodes));
 	json_object_set_new(out, "pooler", pooler_describe(ex->server->pooler));
 	json_object_set_new(
@@ -276,7 +277,7 @@ void report_facts_arrived(struct explain *ex)
 	if (ex->report_timer.at_ms != 0 && !ex->vitals.runs && !ex->server->probe.pending &&
 		!installed_checking(ex->server) && !service_checks_run(ex->server) &&
 		!database_check_ends_soon(ex->server) && !etcd_nodes_are_asked(ex->etcd_nodes) &&
-		!ex->store->write_test_due)
+		!ex->store->write_test_due && !vip_check_runs(ex->vip_check))
 		respond_to_all(&ex->g->loop, ex);
 }
 
@@ -308,6 +309,7 @@ bool report_request(struct explain *ex, const struct ipc_msg *m)
 		vitals_ask(ex);
 	explain_check_installed(ex, 0);
 	service_checks_refresh(ex->server);
+	vip_check_refresh(ex->vip_check);
 	database_check_refresh(ex->server);
 	etcd_nodes_refresh(ex->etcd_nodes);
 	store_test_write(ex->server->store);

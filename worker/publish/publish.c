@@ -434,6 +434,13 @@ static void add_modes(const struct publish *pb, json_t *o)
 	json_object_set_new(o, "stopped", json_boolean(pb->g->mem->stop.done));
 }
 
+static void add_vip_offer(const struct publish *pb, json_t *o)
+{
+	if (*pb->vip_offer != VIP_OFFER_UNKNOWN)
+		json_object_set_new(o, "vip",
+			json_string(*pb->vip_offer == VIP_OFFER_READY ? "ready" : "fails"));
+}
+
 static void add_software(const struct publish *pb, json_t *o)
 {
 	installed_describe(pb->server, o);
@@ -493,6 +500,7 @@ void publish_member(struct publish *pb)
 	}
 	add_software(pb, o);
 	fast_failover_describe_in_key(pb->fast_failover, o);
+	add_vip_offer(pb, o);
 	add_positions(pb, o);
 	if (pb->g->mem->space.published_room > 0)
 		json_object_set_new(o, "wal_room", json_integer(pb->g->mem->space.published_room));

@@ -19,7 +19,7 @@ void vip_link_close(struct vip *v)
 		return;
 	loop_fd_remove(&v->g->loop, l->fd);
 	fd_close(&l->fd);
-	l->connected = l->answered = false;
+	l->connected = false;
 	l->op = 0;
 }
 
@@ -35,27 +35,26 @@ static void lose(struct vip *v, const char *why)
 	if (!str_eq(v->link.failure, why))
 		log_warning("%s: starting a new one", why);
 	set_failure(v, why);
+	vip_take_process_loss(&v->lease, clock_boot_ms());
 	vip_link_close(v);
 }
 
 static void take_state(struct vip *v, const struct msg_vip *state)
 {
 	struct vip_link *l = &v->link;
-	bool removed = l->op == VIP_REMOVE && state->failure[0] == '\0';
-	if (l->op == VIP_SET && state->present && !l->present)
+	bool present = state->present != 0, failed = state->failure[0] != '\0';
+	if (l->op == VIP_SET && present && !v->lease.present)
 		event(v->g, EVENT_VIP_ADDED, .setting = v->set.address);
-	else if (removed && l->present)
+	else if (l->op == VIP_REMOVE && !failed && v->lease.present)
 		event(v->g, EVENT_VIP_REMOVED, .setting = v->set.address);
-	if (removed)
-		v->set_until_ms = 0;
-	if (l->present != (state->present != 0))
+	if (v->lease.present != present)
 		stale_page(v->g);
+	vip_take_state(&v->lease, l->op, present, failed, clock_boot_ms());
 	l->op = 0;
-	l->answered = true;
-	l->present = state->present != 0;
-	l->usable = state->failure[0] == '\0';
 	utf8_copy(l->interface, sizeof(l->interface), state->interface);
-	set_failure(v, state->failure);
+	/* Only the next VIP_SET shows whether the address is still in use. */
+	if (failed || (!v->lease.set_failed && v->lease.link_failed_ms == 0))
+		set_failure(v, state->failure);
 }
 
 static void on_response(struct loop *loop, int fd, short revents, void *arg)

@@ -155,6 +155,21 @@ static void test_an_unreachable_leader_is_not_said_to_write(void **state)
 	expect_start("lost leader", status, "health.level", "critical");
 }
 
+static void test_writes_need_a_session_through_the_virtual_ip(void **state)
+{
+	(void)state;
+	json_auto_t *status = status_of(&rows[0]);
+	json_object_set_new(status_member(status, "b"), "service_checks",
+		json_pack("{s:{s:s,s:s}}", "vip", "result", "unknown", "reason", "no response"));
+	status_assess(status);
+	expect_start("none", status, "health.writes.text",
+		"unknown: the primary is a, and no session has opened through the virtual IP: no");
+	json_object_set_new(status_member(status, "c"), "service_checks",
+		json_pack("{s:{s:s}}", "vip", "result", "passed"));
+	status_assess(status);
+	expect_start("one", status, "health.writes.text", "yes, on a");
+}
+
 /* A placeholder that names no field is rendered as a question mark. */
 static void test_every_entry_is_complete(void **state)
 {
@@ -194,6 +209,7 @@ int main(void)
 		cmocka_unit_test(test_without_the_dcs_only_a_report_names_the_leader),
 		cmocka_unit_test(test_an_unreachable_member_is_no_candidate),
 		cmocka_unit_test(test_an_unreachable_leader_is_not_said_to_write),
+		cmocka_unit_test(test_writes_need_a_session_through_the_virtual_ip),
 		cmocka_unit_test(test_every_entry_is_complete),
 		cmocka_unit_test(test_names_stay_text),
 	};

@@ -200,13 +200,24 @@ static bool not_eligible(struct step *s)
 			   : "following a different leader because i am not the healthiest node");
 }
 
+static bool another_offers_vip(const struct step *s)
+{
+	for (unsigned i = 0; s->v->service.lacks_vip && i < s->c->member_count; i++) {
+		const struct member *m = &s->c->members[i];
+		if (m->vip_offer == VIP_OFFER_READY && may_take_over(s, m, false))
+			return true;
+	}
+	return false;
+}
+
 /* Delays this member if it fails its service checks or its collations are in doubt, so that an
  * equally good standby can take the leader key first. This member stays eligible, because it may be
  * the only one with every commit (X204). */
 static bool fit_standby_awaited(struct step *s)
 {
 	bool fails = s->v->service.fault != SERVICE_FAULT_NONE;
-	if ((!fails && s->v->service.collation != COLLATION_IN_DOUBT) || s->primary ||
+	bool lacks_vip = !fails && another_offers_vip(s);
+	if ((!fails && !lacks_vip && s->v->service.collation != COLLATION_IN_DOUBT) || s->primary ||
 		str_eq(s->c->failover_candidate, s->v->name))
 		return false;
 	if (s->m->race.unfit_ms == 0)
@@ -215,6 +226,11 @@ static bool fit_standby_awaited(struct step *s)
 	if (s->v->now_ms >= until_ms)
 		return false;
 	plan_wake(s, until_ms);
+	if (lacks_vip)
+		return plan_done(s, RULE_X276,
+			"delaying the leader race by %d seconds: this member cannot serve the "
+			"virtual IP",
+			UNFIT_DELAY_MS / 1000);
 	return plan_done(s, RULE_X204, "delaying the leader race by %d seconds: %s",
 		UNFIT_DELAY_MS / 1000,
 		fails ? "this member fails its service checks"

@@ -7,7 +7,10 @@
  * 3. When the failure has lasted for half of primary_outage_timeout, and a standby that passed
  *    could win the leader race, the leader stops cleanly and releases its key (X196).
  *
- * A single success of the failing check cancels these steps. */
+ * A single success of the failing check cancels these steps.
+ *
+ * A leader that cannot serve the virtual IP steps down in the same way, for a standby that offers
+ * the address in its member key (X275). */
 #include "worker/ha/eligibility/eligibility.h"
 #include "worker/ha/outage/outage.h"
 #include "worker/ha/outage/unfit_leader.h"
@@ -51,6 +54,32 @@ static bool nobody_reaches_me(const struct step *s)
 	return failing > 0 && (s->v->service.own_address_fails || (failing > 1 && lossless));
 }
 
+/* The primary works, so a change of leader must lose nothing: a standby that streams gets all WAL
+ * in the clean shutdown. It must also win the leader race, in which standbys without the address
+ * wait (X276) unless they have a higher failover_priority. */
+static bool is_vip_successor(const struct step *s, const struct member *m)
+{
+	if (m->vip_offer != VIP_OFFER_READY || m->service == SERVICE_FAILED ||
+		!str_eq(m->replication_state, "streaming") || !unfit_counts_standby(&m->tags) ||
+		!may_take_over(s, m, false))
+		return false;
+	for (const struct member *o = s->c->members; o < s->c->members + s->c->member_count; o++) {
+		if (o->vip_offer != VIP_OFFER_READY && may_take_over(s, o, false) &&
+			o->tags.failover_priority > m->tags.failover_priority)
+			return false;
+	}
+	return true;
+}
+
+static bool vip_needs_successor(const struct step *s)
+{
+	for (unsigned i = 0; s->v->service.lacks_vip && i < s->c->member_count; i++) {
+		if (is_vip_successor(s, &s->c->members[i]))
+			return true;
+	}
+	return false;
+}
+
 static enum ha_unfit_cause cause_now(const struct step *s)
 {
 	if (!s->has_lock || !s->primary || s->standby || s->v->proc != PG_PROC_RUNNING ||
@@ -61,14 +90,17 @@ static enum ha_unfit_cause cause_now(const struct step *s)
 	case SERVICE_FAULT_SESSIONS: return UNFIT_SESSIONS;
 	case SERVICE_FAULT_NONE: break;
 	}
-	return nobody_reaches_me(s) ? UNFIT_ADDRESS : UNFIT_NONE;
+	return nobody_reaches_me(s)	? UNFIT_ADDRESS
+	       : vip_needs_successor(s) ? UNFIT_VIP
+					: UNFIT_NONE;
 }
 
 void unfit_remember(struct step *s)
 {
 	struct ha_unfit_memory *u = &s->m->unfit;
 	enum ha_unfit_cause cause = cause_now(s);
-	if (cause == UNFIT_NONE || u->cause == UNFIT_NONE)
+	if (cause == UNFIT_NONE || u->cause == UNFIT_NONE ||
+		(cause == UNFIT_VIP) != (u->cause == UNFIT_VIP))
 		*u = (struct ha_unfit_memory){ .since_ms = s->v->now_ms };
 	u->cause = cause;
 }
@@ -82,6 +114,8 @@ static bool may_step_down(const struct step *s)
 
 static bool is_fit_successor(const struct step *s, const struct member *m)
 {
+	if (m != NULL && s->m->unfit.cause == UNFIT_VIP)
+		return is_vip_successor(s, m);
 	return m != NULL && m->service == SERVICE_PASSED && may_take_over(s, m, false) &&
 	       (s->m->unfit.cause != UNFIT_ADDRESS || s->v->service.reaches_a_member);
 }
@@ -91,7 +125,8 @@ static const char *cause_text(const struct step *s)
 	static const char *const texts[] = { [UNFIT_NONE] = "nothing is wrong",
 		[UNFIT_VOLUME] = "a volume of PostgreSQL takes no new file",
 		[UNFIT_SESSIONS] = "new sessions fail",
-		[UNFIT_ADDRESS] = "no standby can connect to this member" };
+		[UNFIT_ADDRESS] = "no standby can connect to this member",
+		[UNFIT_VIP] = "this member cannot serve the virtual IP" };
 	return texts[s->m->unfit.cause];
 }
 
@@ -154,6 +189,6 @@ bool unfit_polled(struct step *s, bool possible)
 	a->task.demote.release_regardless = true;
 	successors_name(s, a);
 	s->plan->log_level = HA_LOG_ERROR;
-	return plan_done(
-		s, RULE_X196, "%s, for %d seconds now: demoting self", cause_text(s), lasted_s);
+	return plan_done(s, s->m->unfit.cause == UNFIT_VIP ? RULE_X275 : RULE_X196,
+		"%s, for %d seconds now: demoting self", cause_text(s), lasted_s);
 }

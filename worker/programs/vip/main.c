@@ -15,15 +15,12 @@
 #include "worker/programs/vip/vip_program.h"
 
 #define WORKER_FD 3
-/* A switch or a router can miss an announcement, so some renewals repeat it. */
-#define FIRST_ANNOUNCEMENTS 3
-#define ANNOUNCE_EVERY	    8
+#define CALL_MS	  200 /* of the margin, for the system call that sets the lifetime */
 
 struct program {
 	struct loop loop;
 	struct ipc_rx rx;
 	struct msg_vip last; /* the last order that set the address */
-	unsigned renewals;
 	struct loop_timer expiry;
 };
 
@@ -51,22 +48,23 @@ static void on_expiry(struct loop *l, void *arg)
 		fprintf(stderr, "pgregent-vip: %s\n", err.text);
 }
 
+/* An address that is here outlasts a loss of the carrier, so that its connections can resume. */
 static enum err_code set(
 	struct program *p, const struct msg_vip *order, struct address *a, struct err *err)
 {
-	if (!a->present && neighbours_probe(a, err) != ERR_OK)
+	if (!a->present &&
+		(neighbours_check_link(a, err) != ERR_OK || neighbours_probe(a, err) != ERR_OK))
 		return err->code;
-	p->renewals = a->present ? p->renewals + 1 : 0;
-	int64_t lifetime_s = (order->until_ms - VIP_MARGIN_MS - clock_boot_ms()) / 1000;
+	int64_t lifetime_s = vip_lifetime_s(order->until_ms - clock_boot_ms());
 	if (lifetime_s > 0 && address_set(a, (unsigned)lifetime_s, err) != ERR_OK)
 		return err->code;
 	/* The lifetime counts from the system call, which may have been delayed. */
-	if (lifetime_s <= 0 || clock_boot_ms() + (lifetime_s + 1) * 1000 > order->until_ms)
+	if (lifetime_s <= 0 ||
+		vip_lifetime_s(order->until_ms + CALL_MS - clock_boot_ms()) < lifetime_s)
 		return a->present ? address_remove(a, err) : ERR_OK;
 	p->last = *order;
 	loop_timer_set(&p->loop, &p->expiry, order->until_ms - VIP_MARGIN_MS / 2, on_expiry, p);
-	bool announces = p->renewals < FIRST_ANNOUNCEMENTS || p->renewals % ANNOUNCE_EVERY == 0;
-	return announces ? neighbours_announce(a, err) : ERR_OK;
+	return ERR_OK;
 }
 
 static enum err_code carry_out(
@@ -79,7 +77,12 @@ static enum err_code carry_out(
 	}
 	if (rc == ERR_OK)
 		rc = check_capabilities(err);
-	return rc == ERR_OK && order->op == VIP_SET ? set(p, order, a, err) : rc;
+	if (rc == ERR_OK && order->op == VIP_SET)
+		rc = set(p, order, a, err);
+	if (rc == ERR_OK)
+		rc = neighbours_check_link(a, err);
+	return rc == ERR_OK && a->present && order->op != VIP_ASK ? neighbours_announce(a, err)
+								  : rc;
 }
 
 static void on_order(struct loop *l, int fd, short revents, void *arg)

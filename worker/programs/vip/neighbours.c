@@ -147,6 +147,19 @@ static bool receive_claim(const struct link *l, const struct address *a, struct 
 	       memcmp(&frame.six.message.nd_na_target, a->ip, 16) == 0;
 }
 
+enum err_code neighbours_check_link(const struct address *a, struct err *err)
+{
+	struct ifreq flags = { 0 };
+	memcpy(flags.ifr_name, a->link_name, IF_NAMESIZE);
+	AUTO_FD fd = socket(a->family, SOCK_DGRAM | SOCK_CLOEXEC, 0);
+	if (fd < 0 || ioctl(fd, SIOCGIFFLAGS, &flags) < 0)
+		return err_set(err, ERR_SYS, errno, "could not use the interface %s", a->link_name);
+	if ((flags.ifr_flags & IFF_RUNNING) == 0)
+		return err_set(err, ERR_SYS, 0, "the interface %s %s", a->link_name,
+			(flags.ifr_flags & IFF_UP) != 0 ? "has no carrier" : "is down");
+	return ERR_OK;
+}
+
 enum err_code neighbours_probe(const struct address *a, struct err *err)
 {
 	AUTO(link) l = { .fd = -1 };

@@ -25,6 +25,8 @@ MUST_USE enum err_code address_set(struct address *a, unsigned lifetime_s, struc
 MUST_USE enum err_code address_remove(struct address *a, struct err *err);
 
 /* neighbours.c: ARP and IPv6 neighbour discovery. A link without Ethernet addresses needs none. */
+/* Fails if the interface is down, or has no carrier. */
+MUST_USE enum err_code neighbours_check_link(const struct address *a, struct err *err);
 /* ERR_CONFLICT: another machine answers for the address. */
 MUST_USE enum err_code neighbours_probe(const struct address *a, struct err *err);
 MUST_USE enum err_code neighbours_announce(const struct address *a, struct err *err);

@@ -1,0 +1,130 @@
+"""The virtual IP is where clients are served, and on one machine only, in clusters of pgregent init."""
+import json
+import shutil
+import subprocess
+import time
+
+import pytest
+
+from basics.util import wait_until
+from features.one_address import VIP, AddressLog, Application, holders, install_authorities, printed_string, wait_holder
+from features.short_lease import wait_short_lease
+from namespaces.machines import create_application, machines_on_bridge, wait_cluster
+from namespaces.own_network import ip
+
+pytestmark = pytest.mark.root
+FRONT_VIP = "10.79.0.100"
+BOUND = 120
+
+
+@pytest.fixture
+def machines(work):
+    with machines_on_bridge(work, 3) as all_three:
+        for m in all_three:
+            install_authorities(m)
+        yield all_three
+
+
+def start_cluster(machines, ttl, *options):
+    token = machines[0].init_cluster(*options)
+    wait_cluster(machines[:1])
+    machines[0].ok("pgregentctl", "edit-config", "--force", "--set", f"ttl={ttl}", "--set", "retry_timeout=8", "--set", "primary_outage_timeout=20")
+    for m in machines[1:]:
+        m.join(token)
+    leader = wait_cluster(machines, "Quorum Standby", bound=2 * BOUND)
+    create_application(leader)
+    return leader
+
+
+def status(m):
+    return json.loads(m.run("pgregentctl", "status", "--format", "json").stdout)
+
+
+def conditions(m):
+    return {(c["name"], c["member"]): c["message"] for c in status(m)["conditions"]}
+
+
+def wait_writes(m, text):
+    wait_until(lambda: text in " ".join(m.run("pgregentctl", "status").stdout.split()), BOUND, lambda: m.run("pgregentctl", "status").stdout, every=1)
+
+
+def wait_other_holder(machines, former, address=VIP):
+    return wait_until(lambda: (now := holders(machines, address)) and former not in now and now[0], BOUND, "another holder", every=0.2)
+
+
+def test_a_leader_on_a_dead_link_gives_way_to_the_member_that_has_one(machines):
+    ip("link", "add", "name", "front", "type", "bridge")
+    ip("address", "add", "10.79.0.254/24", "dev", "front")
+    ip("link", "set", "dev", "front", "up")
+    for m in machines:
+        ip("link", "add", "name", f"front{m.number}", "type", "veth", "peer", "name", "eth1", "netns", m.init)
+        ip("link", "set", "dev", f"front{m.number}", "master", "front", "up")
+        m.ok("sh", "-c", f"ip address add 10.79.0.{m.number}/24 dev eth1; ip link set eth1 up")
+    leader = start_cluster(machines, 30, "--address", machines[0].address, "--vip", FRONT_VIP)
+    unplugged, able = (m for m in machines if m is not leader)
+    with Application(printed_string(leader)) as app:
+        app.wait_commit(BOUND)
+        wait_writes(able, "Writes: yes")
+
+        # The link has a carrier and leads nowhere, which only a session from another member shows.
+        ip("link", "set", "dev", f"front{leader.number}", "nomaster")
+        wait_until(lambda: ("cannot_reach_vip", able.name) in conditions(able), BOUND, lambda: conditions(able), every=1)
+        wait_writes(able, "Writes: not for all clients")
+        ip("link", "set", "dev", f"front{leader.number}", "master", "front")
+        wait_writes(able, "Writes: yes")
+
+        for m in (unplugged, leader):
+            ip("link", "set", "dev", f"front{m.number}", "down")
+            wait_until(lambda: "eth1 has no carrier" in conditions(able).get(("vip_fails", m.name), ""), BOUND, lambda: conditions(able), every=1)
+        wait_holder(machines, able, FRONT_VIP, BOUND)
+        app.wait_commit(BOUND)
+    assert "rule=X275" in leader.logged() and wait_cluster(machines, "Quorum Standby", BOUND) is able
+    assert set(app.written) <= set(map(int, able.sql("SELECT n FROM t").split()))
+
+
+def test_the_address_leaves_a_dead_pooler_and_then_a_lost_replica(machines):
+    """The lease of the address lasts for about a minute here, so only the replica's promise lets it move in time."""
+    log = AddressLog()
+    for m in machines:
+        log.watch(m)
+    leader = start_cluster(machines, 60, "--vip", VIP, "--pooler", "--fast-failover", "8s")
+    with Application(printed_string(leader)) as app:
+        wait_holder(machines, leader, bound=BOUND)
+        app.wait_commit(BOUND)
+        leader.ok("sh", "-c", f"mount --bind /usr/bin/false {shutil.which('pgbouncer') or '/usr/sbin/pgbouncer'} && pkill -KILL -x pgbouncer")
+        replica = wait_other_holder(machines, leader)
+        app.wait_commit(BOUND)
+
+        wait_short_lease(leader, 2)
+        lost = time.time()
+        replica.power_off()
+        (last,) = (m for m in machines if m not in (leader, replica))
+        wait_holder(machines, last, bound=BOUND)
+        assert log.spans[-1][1] - lost < 35
+        assert "Writes:     yes" not in last.run("pgregentctl", "status").stdout
+        app.wait_commit(BOUND)
+    assert log.overlaps() == []
+
+
+def test_a_new_worker_removes_an_address_that_is_not_its_own(machines):
+    leader = start_cluster(machines, 60, "--vip", VIP, "--fast-failover", "8s")
+    wait_holder(machines, leader, bound=BOUND)
+
+    # A replica has the address as pgregent-vip leaves it, and has misled the client.
+    replica = next(m for m in machines if m is not leader)
+    replica.ok("ip", "address", "add", VIP + "/32", "dev", "eth0", "valid_lft", "600", "preferred_lft", "0")
+    ip("neighbour", "replace", VIP, "dev", "switch", "lladdr", f"02:78:00:00:00:{replica.number:02x}", "nud", "stale")
+    replica.ok("pkill", "-KILL", "-x", "pgregent-worker")
+    wait_holder(machines, leader, bound=BOUND)
+    wait_until(lambda: f"02:78:00:00:00:{leader.number:02x}" in neighbour(), 20, neighbour)
+
+    # The leader is cut off, so its new worker cannot read the DCS.
+    wait_short_lease(leader, 2)
+    ip("link", "set", "dev", leader.name, "nomaster")
+    leader.ok("pkill", "-KILL", "-x", "pgregent-worker")
+    wait_until(lambda: leader not in holders(machines), 30, "the fenced leader removes the address", every=0.2)
+    wait_other_holder(machines, leader)
+
+
+def neighbour():
+    return subprocess.run(["ip", "neighbour", "show", VIP], capture_output=True, text=True, check=True).stdout

@@ -1,0 +1,293 @@
+/* What the member a does about the virtual IP. The other member is b. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <string.h>
+#include <cmocka.h>
+
+#include "common/core/str.h"
+#include "worker/ha/lease/vip_lease.h"
+
+#define T0	 100000
+#define MY_ID	 1
+#define LEASE_MS 20450 /* with the timings below */
+#define NEVER	 (-1)
+
+static struct scene {
+	struct member members[2];
+	struct cluster c;
+	struct settings set;
+	struct keeper keeper;
+	struct arming arming;
+	struct heartbeat_report heartbeat;
+	struct vip_facts f;
+	struct vip_lease l;
+	int64_t now_ms;
+	bool present, link_down, in_use, dcs_down;
+	/* The first time of each since T0, and the number of announcements. */
+	int64_t took_ms, released_ms, added_ms, removed_ms;
+	unsigned announcements;
+} scene;
+
+static void begin(const char *leader, bool follows_pooler)
+{
+	scene = (struct scene){ .members = { { .name = "a" },
+					{ .name = "b", .vip_offer = VIP_OFFER_READY } },
+		.c = { .leader_present = true,
+			.leader_version = 7,
+			.members = scene.members,
+			.member_count = 2,
+			.vip = { .version = 10, .released = true, .lease_ms = LEASE_MS } },
+		.set = { .ttl_ms = 30000, .loop_wait_ms = 10000 },
+		.f = { .name = "a",
+			.address = "10.0.0.10",
+			.set = &scene.set,
+			.c = &scene.c,
+			.keeper = &scene.keeper,
+			.arming = &scene.arming,
+			.heartbeat = &scene.heartbeat,
+			.has_read_dcs = true,
+			.follows_pooler = follows_pooler,
+			.pooler_runs = true,
+			.pooler_reaches_primary = true,
+			.takes_order = true },
+		.l.holder_id = MY_ID,
+		.now_ms = T0 };
+	str_copy_or_empty(scene.c.leader, sizeof(scene.c.leader), leader);
+	if (str_eq(leader, "a"))
+		scene.keeper =
+			(struct keeper){ .phase = KEEPER_HOLDING, .lease_until_ms = 100 * T0 };
+}
+
+static void note(int64_t *first_ms, bool happens, int64_t from_ms)
+{
+	if (happens && *first_ms == NEVER)
+		*first_ms = scene.now_ms - from_ms;
+}
+
+static void carry_out(const struct vip_plan *plan, int64_t from_ms)
+{
+	bool before = scene.present, refused = !before && scene.in_use && plan->order == VIP_SET;
+	if (plan->order == VIP_REMOVE || (plan->order == VIP_SET && !scene.link_down && !refused))
+		scene.present = plan->order == VIP_SET;
+	note(&scene.added_ms, !before && scene.present, from_ms);
+	note(&scene.removed_ms, before && !scene.present, from_ms);
+	scene.announcements += plan->order == VIP_SET || plan->order == VIP_ANNOUNCE;
+	if (plan->order != 0)
+		vip_take_state(&scene.l, plan->order, scene.present,
+			refused || (scene.link_down && plan->order != VIP_REMOVE), scene.now_ms);
+	if (!plan->writes)
+		return;
+	bool succeeds = !scene.dcs_down && plan->key.version == scene.c.vip.version;
+	if (succeeds) {
+		note(&scene.took_ms, !plan->key.released, from_ms);
+		note(&scene.released_ms, plan->key.released, from_ms);
+		assert_false(plan->key.released && scene.present);
+		scene.c.vip = plan->key;
+		scene.c.vip.version++;
+	}
+	vip_take_outcome(&scene.l, succeeds ? scene.c.vip.version : 0, scene.now_ms);
+}
+
+/* Only a response and the plan's own timer cause a step. */
+static void run_for(int64_t ms)
+{
+	int64_t from_ms = scene.now_ms;
+	scene.took_ms = scene.released_ms = scene.added_ms = scene.removed_ms = NEVER;
+	scene.announcements = 0;
+	for (unsigned steps = 0; scene.now_ms < from_ms + ms; steps++) {
+		struct vip_plan plan = vip_step(&scene.l, &scene.f, scene.now_ms);
+		assert_true(steps < 10000);
+		carry_out(&plan, from_ms);
+		if (plan.order == 0 && !plan.writes)
+			scene.now_ms = plan.wake_ms < from_ms + ms ? plan.wake_ms : from_ms + ms;
+	}
+}
+
+static void held_by_b(int64_t short_ms)
+{
+	scene.c.vip = (struct vip_key){ .version = 10,
+		.member = "b",
+		.holder_id = 2,
+		.lease_ms = LEASE_MS,
+		.short_ms = short_ms };
+}
+
+static void who_takes_the_key(void **state)
+{
+	static const struct {
+		const char *name, *leader;
+		bool follows_pooler, is_held, link_down;
+		enum vip_offer of_b;
+		int64_t short_ms, took_ms, released_ms;
+	} rows[] = {
+		{ "the leader, a released key", "a", false, false, false, VIP_OFFER_READY, 0, 0,
+			NEVER },
+		{ "the leader, after the lease", "a", true, true, false, VIP_OFFER_READY, 0,
+			LEASE_MS, NEVER },
+		{ "the leader, after a promise", "a", true, true, false, VIP_OFFER_READY, 1500,
+			1500, NEVER },
+		{ "a leader without a link passes it on", "a", true, true, true, VIP_OFFER_READY, 0,
+			NEVER, LEASE_MS },
+		{ "no replica if it follows the leader", "b", false, false, false, VIP_OFFER_FAILS,
+			0, NEVER, NEVER },
+		{ "a replica, at once", "b", true, false, false, VIP_OFFER_FAILS, 0, 0, NEVER },
+		{ "a replica, after the leader", "b", true, false, false, VIP_OFFER_READY, 0, 2000,
+			NEVER },
+		{ "a replica, after a leader of 0.3.0", "b", true, false, false, VIP_OFFER_UNKNOWN,
+			0, 2000, NEVER },
+		{ "no replica without a link", "b", true, false, true, VIP_OFFER_FAILS, 0, NEVER,
+			NEVER },
+		{ "a replica ends no lease", "b", true, true, false, VIP_OFFER_FAILS, 1500, NEVER,
+			NEVER },
+	};
+	(void)state;
+	for (unsigned i = 0; i < ARRAY_LEN(rows); i++) {
+		begin(rows[i].leader, rows[i].follows_pooler);
+		if (rows[i].is_held)
+			held_by_b(rows[i].short_ms);
+		scene.link_down = rows[i].link_down;
+		scene.members[1].vip_offer = rows[i].of_b;
+		run_for(60000);
+		if (scene.took_ms != rows[i].took_ms || scene.added_ms != rows[i].took_ms ||
+			scene.released_ms != rows[i].released_ms)
+			fail_msg("%s: took %lld, added %lld, released %lld", rows[i].name,
+				(long long)scene.took_ms, (long long)scene.added_ms,
+				(long long)scene.released_ms);
+	}
+}
+
+static void when_the_holder_gives_up(void **state)
+{
+	static const struct {
+		const char *name, *leader;
+		bool follows_pooler, link_down, pooler_down;
+		enum vip_offer of_b;
+		int64_t within_ms; /* 0 = it keeps the address */
+	} rows[] = {
+		{ "a replica that serves", "b", true, false, false, VIP_OFFER_READY, 0 },
+		{ "the leader's pooler", "a", true, false, true, VIP_OFFER_READY, 5000 },
+		{ "the leader's link", "a", true, true, false, VIP_OFFER_READY, 4000 },
+		{ "a replica's link", "b", true, true, false, VIP_OFFER_READY, 4000 },
+		{ "nobody could serve", "b", true, false, true, VIP_OFFER_FAILS, 0 },
+		{ "a leader of 0.3.0 would take it", "b", true, false, true, VIP_OFFER_UNKNOWN,
+			5000 },
+		{ "a replica of 0.3.0 would not", "a", true, false, true, VIP_OFFER_UNKNOWN, 0 },
+		{ "it follows the leader", "a", false, true, false, VIP_OFFER_READY, 0 },
+	};
+	(void)state;
+	for (unsigned i = 0; i < ARRAY_LEN(rows); i++) {
+		begin(rows[i].leader, rows[i].follows_pooler);
+		run_for(10000);
+		assert_true(vip_has_address(&scene.l, scene.now_ms));
+		scene.link_down = rows[i].link_down;
+		scene.f.pooler_runs = !rows[i].pooler_down;
+		scene.members[1].vip_offer = rows[i].of_b;
+		run_for(60000);
+		bool in_time = scene.released_ms > 0 && scene.released_ms <= rows[i].within_ms;
+		if (rows[i].within_ms != 0 ? !in_time || scene.present : scene.removed_ms != NEVER)
+			fail_msg("%s: removed %lld, released %lld", rows[i].name,
+				(long long)scene.removed_ms, (long long)scene.released_ms);
+	}
+}
+
+static void a_new_worker_finds_the_address(void **state)
+{
+	static const struct {
+		const char *name, *holder;
+		bool released, has_read_dcs, primary_runs;
+		int64_t fast_failover_ms, removed_ms;
+	} rows[] = {
+		{ "its own", "a", false, true, true, 0, NEVER },
+		{ "another member's", "b", false, true, true, 0, 0 },
+		{ "released for it", "a", true, true, true, 0, 0 },
+		{ "without the DCS", "a", false, false, false, 0, NEVER },
+		{ "the short lease goes on", "a", false, false, true, 1500, NEVER },
+		{ "the short lease has ended", "a", false, false, false, 1500, 1100 },
+	};
+	(void)state;
+	for (unsigned i = 0; i < ARRAY_LEN(rows); i++) {
+		begin("b", true);
+		held_by_b(0);
+		str_copy_or_empty(scene.c.vip.member, sizeof(scene.c.vip.member), rows[i].holder);
+		scene.c.vip.released = rows[i].released;
+		scene.present = true;
+		scene.f.has_read_dcs = rows[i].has_read_dcs;
+		scene.f.primary_runs = rows[i].primary_runs;
+		scene.set.fast_failover_ms = rows[i].fast_failover_ms;
+		run_for(10000);
+		if (scene.removed_ms != rows[i].removed_ms)
+			fail_msg("%s: removed %lld", rows[i].name, (long long)scene.removed_ms);
+	}
+}
+
+/* Every member would find the same, so the leader must not step down for it. */
+static void an_address_in_use_leaves_the_offer(void **state)
+{
+	(void)state;
+	begin("a", false);
+	scene.in_use = true;
+	run_for(30000);
+	assert_int_equal(scene.l.offer, VIP_OFFER_READY);
+	assert_false(scene.c.vip.served);
+	scene.in_use = false;
+	run_for(10000);
+	assert_in_range(scene.added_ms, 0, 1000);
+	assert_true(scene.c.vip.served && scene.announcements >= 5);
+}
+
+static void a_replica_keeps_its_promise_and_then_rests(void **state)
+{
+	(void)state;
+	begin("b", true);
+	scene.set.fast_failover_ms = 1500;
+	scene.heartbeat.id = 1;
+	run_for(10000);
+	assert_int_equal(scene.c.vip.short_ms, 1500);
+	assert_int_equal(scene.c.vip.lease_ms, LEASE_MS);
+	scene.dcs_down = true;
+	run_for(3000);
+	assert_in_range(scene.removed_ms, 1, 1100);
+	scene.dcs_down = false;
+	run_for(10000);
+	assert_true(scene.present && scene.c.vip.short_ms == 0);
+	run_for(30000);
+	assert_int_equal(scene.c.vip.short_ms, 1500);
+}
+
+static void a_lowered_ttl_covers_the_lifetime(void **state)
+{
+	(void)state;
+	begin("a", false);
+	run_for(1000);
+	int64_t gone_ms = scene.l.gone_ms;
+	scene.set.ttl_ms = 9000;
+	scene.now_ms = scene.l.write_ms;
+	scene.f.takes_order = false;
+	struct vip_plan plan = vip_step(&scene.l, &scene.f, scene.now_ms);
+	assert_true(plan.writes && scene.now_ms + plan.key.lease_ms >= gone_ms);
+}
+
+/* The kernel's delay is 1 s, or a quarter of a second and a step of its timer wheel. */
+static void the_kernel_removes_the_address_in_time(void **state)
+{
+	(void)state;
+	for (int64_t left_ms = 2400; left_ms < 600000; left_ms += 137) {
+		int64_t lifetime_ms = 1000 * vip_lifetime_s(left_ms);
+		assert_true(lifetime_ms > 0 && lifetime_ms + 1000 < left_ms);
+		assert_true(lifetime_ms + 250 + lifetime_ms * 8 / 63 < left_ms);
+	}
+}
+
+int main(void)
+{
+	const struct CMUnitTest tests[] = { cmocka_unit_test(who_takes_the_key),
+		cmocka_unit_test(when_the_holder_gives_up),
+		cmocka_unit_test(a_new_worker_finds_the_address),
+		cmocka_unit_test(an_address_in_use_leaves_the_offer),
+		cmocka_unit_test(a_replica_keeps_its_promise_and_then_rests),
+		cmocka_unit_test(a_lowered_ttl_covers_the_lifetime),
+		cmocka_unit_test(the_kernel_removes_the_address_in_time) };
+	return cmocka_run_group_tests(tests, NULL, NULL);
+}
