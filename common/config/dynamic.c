@@ -13,10 +13,10 @@
 #include "common/core/log.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
-#include "common/ext/site_json.h"
 #include "common/ext/stop_keys.h"
 #include "common/model/commit_module.h"
 #include "common/model/defaults.h"
+#include "common/model/site.h"
 
 bool dynamic_bool(const json_t *map, const char *key, bool def)
 {
@@ -299,6 +299,12 @@ bool dynamic_is_standby_cluster(const json_t *doc)
 					     json_truthy(json_object_get(sc, "restore_command")));
 }
 
+int64_t dynamic_site_promotion(const json_t *doc)
+{
+	int64_t n = json_integer_value(json_object_get(doc, SITE_PROMOTION_KEY));
+	return n > 0 && n <= SITE_PROMOTION_MAX ? n : 0;
+}
+
 static void standby_settings(const json_t *doc, struct settings *s)
 {
 	const json_t *sc = json_object_get(doc, "standby_cluster");
@@ -446,7 +452,7 @@ enum err_code dynamic_settings(const json_t *doc, const json_t *local, bool low_
 	s.max_timelines_history = (int)within(
 		(double)get_int(doc, "max_timelines_history", DEFAULT_MAX_TIMELINES_HISTORY),
 		INT32_MAX);
-	s.site_promotion = site_promotion_in(doc);
+	s.site_promotion = dynamic_site_promotion(doc);
 	s.minimum_timeline = get_int(doc, "minimum_timeline", 0);
 	s.protect_commits = dynamic_bool(doc, COMMIT_MODULE_SETTING, false);
 	s.check_timeline = dynamic_bool(doc, "check_timeline", false);

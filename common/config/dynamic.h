@@ -19,6 +19,7 @@ json_t *dynamic_postgresql(const json_t *doc, const json_t *local);
 /* A setting of PostgreSQL that all members share: the dynamic configuration alone has it. */
 bool dynamic_is_shared(const char *name);
 bool dynamic_is_standby_cluster(const json_t *doc);
+int64_t dynamic_site_promotion(const json_t *doc); /* 0 if it is absent or invalid */
 /* Warnings about contradicting tags with Patroni's words. */
 void dynamic_warn_tags(const json_t *tags);
 /* Effective tags as they are published: false built-ins left out. New reference. */

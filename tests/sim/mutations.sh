@@ -241,6 +241,9 @@ stop: standbys do not wait for the leader (X201) | worker/ha/stop/stop.c | if (!
 stop: the former leader is not waited for (X202) | worker/ha/election/race.c | if (stopped_leader_awaited(s)) | if (false)
 stop: the former leader yields to a higher priority (X202) | worker/ha/eligibility/peers.c | if (str_eq(s->m->stop.leader, s->v->name)) | if (false)
 stop: the former leader is waited for without a limit (X202) | worker/ha/election/last_leader.c | if (s->v->now_ms >= stop->started_ms + limit_ms) | limit_ms += 1000000; if (false)
+site: the other site is not asked first (X260) | worker/ha/base/other_site.c | if (!other->linked || s->standby || s->primary) | if (true)
+site: a superseded site elects a leader (X261) | worker/ha/base/other_site.c | return site_is_superseded(s->set, &s->v->site); | return site_is_superseded(s->set, &s->v->site) && s->primary;
+site: a superseded primary keeps running (X262) | worker/ha/base/other_site.c | !(begins || (s->primary && !s->paused)) | !begins
 stop: the former leader always starts as a standby (X203) | worker/ha/stop/resume.c | if (!may_resume(s))@@NL@@ | if (true)@@NL@@
 stop: the former leader resumes although another has led (X203) | worker/ha/stop/resume.c | && nobody_has_led_since(s); | && (nobody_has_led_since(s) || true);
 ROWS

@@ -111,6 +111,12 @@ struct sim_vip {
 	int64_t unserved_ms;		      /* only while a member could have served */
 };
 
+struct sim_site {
+	bool promoted;
+	bool was_down; /* no member accepted writes at that moment */
+	int64_t promoted_ms, reachable_ms;
+};
+
 struct sim {
 	uint64_t seed;
 	int64_t now_ms;
@@ -133,6 +139,7 @@ struct sim {
 	struct sim_ops ops;
 	struct sim_stop stop;
 	struct sim_vip vip;
+	struct sim_site site;
 	bool healed;
 	uint64_t events, turns, commits, acks, promotions, revocations;
 };
@@ -192,6 +199,12 @@ void service_fault(struct sim *s, const struct sim_fault *f, bool begin);
 void service_tick(struct sim *s);
 void hang_profile(struct sim *s, uint64_t seed);
 void hang_fault(struct sim *s, const struct sim_fault *f, bool begin);
+
+/* sim_site.c: a linked site that is promoted */
+void site_fault(struct sim *s, const struct sim_fault *f, bool begin);
+void site_view(struct sim *s, int node, struct ha_view *v);
+void site_after_step(struct sim *s, int node);
+void site_check_ack(struct sim *s, int node);
 
 /* sim_stop.c: pgregentctl stop and start */
 void stop_profile(struct sim *s, uint64_t seed);

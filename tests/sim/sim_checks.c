@@ -227,6 +227,7 @@ void check_ack(struct sim *s, int node, uint64_t lsn, bool sync)
 	struct sim_checks *k = &s->checks;
 	s->acks++;
 	remote_check_ack(s, node);
+	site_check_ack(s, node);
 	if (!p->first_ack_ms)
 		p->first_ack_ms = s->now_ms;
 	bool paused = node_in_pause(s, node);

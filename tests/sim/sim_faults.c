@@ -276,7 +276,9 @@ void fault_event(struct sim *s, unsigned index, bool begin)
 	} else {
 		sim_log(s, f->hit, "fault %u %s ends", index, fault_name(f->kind));
 	}
-	if (f->kind == FAULT_OP_LEAVE)
+	if (f->kind == FAULT_SITE_PROMOTED)
+		site_fault(s, f, begin);
+	else if (f->kind == FAULT_OP_LEAVE)
 		dcs_put_leaving(s, f->hit, begin);
 	else if (f->kind >= FAULT_KILL_HEARTBEAT)
 		short_lease_fault(s, f, begin);

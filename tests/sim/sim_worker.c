@@ -283,8 +283,10 @@ static void run_step(struct sim *s, int node, const struct ha_result *result)
 	struct ha_view view;
 	ops_before_decision(s, node);
 	view_build(s, node, &view, result);
+	site_view(s, node, &view);
 	w->task_ended = TASK_NONE;
 	ha_step(&view, &w->memory, result, &w->plan);
+	site_after_step(s, node);
 	s->turns++;
 	leave_heir(s, node, &view);
 	check_plan(s, node, &w->plan);

@@ -217,6 +217,7 @@ void detect_cluster(struct explain *ex)
 	if (ex->g->set.pause)
 		condition_holds(&ex->conditions, CONDITION_MAINTENANCE_MODE, .count = 0);
 	detect_stop(ex);
+	detect_site_order(ex);
 	if (!detect_dcs(ex))
 		return;
 	detect_duplicate_address(ex);
@@ -230,7 +231,9 @@ void detect_cluster(struct explain *ex)
 	if (!cluster_init_valid(c))
 		return;
 	detect_missing_members(ex);
-	if (ex->g->set.stopped_cluster && cluster_unlocked(c))
+	/* Each of these has its own condition, whose hint is not a failover. */
+	if (cluster_unlocked(c) && (ex->g->set.stopped_cluster || site_is_superseded(&ex->g->set,
+									  &ex->server->site.other)))
 		return;
 	if (!cluster_unlocked(c)) {
 		const struct pg_sql *f = &ex->server->probe.facts;

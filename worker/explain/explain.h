@@ -113,7 +113,8 @@ struct explain {
 		SAVED_IDLE,
 		SAVED_WRITING
 	} saved;
-	bool rebooted; /* since the events were saved that this worker has read */
+	int64_t site_contact_before_s; /* the other site's last report before our promotion */
+	bool rebooted;		       /* since the events were saved that this worker has read */
 	bool save_failed;
 	struct loop_timer save_timer;
 };
@@ -132,6 +133,7 @@ void changes_record(struct explain *ex);
 void changes_decided(struct explain *ex, const struct ha_plan *plan);
 
 /* detect_*.c: each calls condition_holds for what is the case now. */
+void detect_site_order(struct explain *ex);
 void detect_cluster(struct explain *ex);
 void detect_postgres(struct explain *ex);
 void detect_resources(struct explain *ex);

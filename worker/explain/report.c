@@ -6,7 +6,7 @@
 #include "common/core/clock.h"
 #include "common/dcs/etcd/embedded/embedded.h"
 #include "common/ext/json.h"
-#include "common/ext/site_json.h"
+#include "common/status/site_json.h"
 #include "common/model/commit_module.h"
 #include "common/status/status.h"
 #include "worker/explain/explain.h"

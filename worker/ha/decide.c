@@ -39,6 +39,7 @@ static void pause_changed(struct step *s)
 
 /* The rules run in this order until one decides. docs/rules.md explains the rule numbers.
  *
+ * - rule_site_superseded must precede every rule that can wait while a primary runs.
  * - rule_outage and rule_failover_interrupts interrupt a waiting leader. They must precede every
  *   rule that can wait while this member holds the leader key.
  * - rule_pg_upgrade, rule_restore and rule_stop must precede the rules that start PostgreSQL.
@@ -49,6 +50,7 @@ static void pause_changed(struct step *s)
  *   starting. */
 static bool (*const cycle_rules[])(struct step *) = {
 	rule_dcs_not_read,	  /* X0 */
+	rule_site_superseded,	  /* X262 */
 	rule_endless_shutdown,	  /* X185, X186 */
 	rule_outage,		  /* X98 */
 	rule_failover_interrupts, /* E-M */
@@ -255,6 +257,7 @@ void ha_step(const struct ha_view *view, struct ha_memory *memory, const struct 
 	repair_remember(&s);
 	op_remember(&s);
 	stop_remember(&s);
+	site_remember(&s);
 	if (memory->started_ms == 0)
 		memory->started_ms = view->now_ms;
 	if (view->set->ttl_ms > memory->ttl_most_ms)

@@ -8,7 +8,7 @@
 #include "common/core/runfile.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
-#include "common/ext/site_json.h"
+#include "common/status/site_json.h"
 
 #define READ_MS	      1000
 #define ASKED_READ_MS 50 /* while a promotion waits for the other site */

@@ -189,6 +189,13 @@ bool switchover_removal_pending(struct step *s);
 void switchover_removal_failed(struct step *s);
 void switchover_remove_late(struct step *s);
 
+/* other_site.c */
+void site_remember(struct step *s);
+bool site_superseded(const struct step *s); /* this member must not begin to write */
+const char *site_superseded_how(const struct step *s);
+bool site_awaited(struct step *s); /* directly before this member would begin to write */
+bool rule_site_superseded(struct step *s);
+
 /* schedule.c */
 void iso_time(int64_t wall_us, char out[static 40]);
 enum due schedule_due(struct step *s, const char *what, int64_t at_wall_us, bool bad);

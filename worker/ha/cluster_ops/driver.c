@@ -150,8 +150,10 @@ bool op_resume_primary(struct step *s, enum rule rule)
 	if (s->m->leader.stopped_by != s->op->task || s->pg_there ||
 		s->v->proc == PG_PROC_FENCING || s->v->task != TASK_NONE || s->v->orphan_job ||
 		s->v->lock != LOCK_HELD || !s->has_lock || !f->valid || !f->control.valid ||
-		f->standby_signal || f->recovery_signal)
+		f->standby_signal || f->recovery_signal || site_superseded(s))
 		return false;
+	if (site_awaited(s))
+		return true;
 	s->m->leader.stopped_by = TASK_NONE;
 	start_is_awaited(s, true);
 	sync_start_strict(s);

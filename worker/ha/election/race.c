@@ -136,6 +136,14 @@ static enum may standby_may(struct step *s)
 
 static enum may eligible(struct step *s)
 {
+	/* A primary that still runs is in maintenance mode, and its key keeps others from leading.
+	 */
+	if (site_superseded(s) && !s->primary) {
+		plan_note(s, HA_LOG_WARNING,
+			"not taking part in the leader race: the site %s %s rule=X261",
+			s->v->site.name, site_superseded_how(s));
+		return MAY_NO;
+	}
 	if (s->m->leader.released_ms != 0 &&
 		s->v->now_ms - s->m->leader.released_ms < s->set->ttl_ms) {
 		plan_note(s, HA_LOG_INFO,
@@ -270,8 +278,10 @@ static bool staying_member_awaited(struct step *s)
 
 bool race_answer(struct step *s, bool yes)
 {
-	/* The result of the collation check may have arrived during a poll (X240). */
-	if (!yes || (!s->primary && (race_own_obstacles(s) & LEAD_COLLATION))) {
+	/* The other site's report, or the result of the collation check, may have arrived during a
+	 * poll (X261, X240). */
+	if (!yes ||
+		(!s->primary && (site_superseded(s) || (race_own_obstacles(s) & LEAD_COLLATION)))) {
 		s->m->timeline.waits_for[0] = '\0'; /* Stop reporting a wait for the last leader. */
 		return not_eligible(s);
 	}
@@ -282,6 +292,8 @@ bool race_answer(struct step *s, bool yes)
 	if (staying_member_awaited(s))
 		return true;
 	if (fit_standby_awaited(s))
+		return true;
+	if (site_awaited(s))
 		return true;
 	s->m->leader.race_decided = true;
 	s->m->race.sync_version = s->c->sync_key_exists ? s->c->sync_version : -1;

@@ -139,6 +139,12 @@ static bool release_key_diverged(struct step *s)
 		"the cluster's timeline history");
 }
 
+static bool release_key_superseded(struct step *s)
+{
+	return release_key(s, RULE_X261,
+		"releasing the leader key instead of promoting: the other site was promoted");
+}
+
 /* Releases the leader key after repeated failed promotions, even if no other member can lead. They
  * usually fail because PostgreSQL does not apply the new synchronous_standby_names. If it were
  * promoted anyway, commits might not wait for the standbys in /sync (X85, S4). */
@@ -190,6 +196,8 @@ static bool promote_now(struct step *s)
 		return release_key(s, RULE_X17,
 			"releasing the leader key instead of promoting: another member may run as "
 			"primary in failsafe mode with this member's acknowledgement");
+	if (site_superseded(s))
+		return release_key_superseded(s);
 	/* Check for divergence again: the old primary may have sent more WAL since the leader race.
 	 * The promotion task checks once more after pre_promote (X44, S9). */
 	if (race_diverged(s))
@@ -288,6 +296,12 @@ static bool act_armed(struct step *s, enum act_why why)
 		return sync_step(s) || leader_end_cycle(s, why);
 	if (!s->v->sql->valid)
 		return plan_done(s, RULE_X10, "not promoting while PostgreSQL does not answer");
+	if (site_superseded(s))
+		return release_key_superseded(s);
+	/* In maintenance mode no later HA cycle would promote (E1), and the leader race has asked.
+	 */
+	if (!s->paused && site_awaited(s))
+		return true;
 	if (promotion_left_to_others(s) || history_comes_first(s))
 		return true;
 	/* A diverged member must release the leader key before sync_prepromote(), which can remove

@@ -84,7 +84,9 @@ static bool recover(struct step *s, int64_t timeout_ms)
 		       s->v->state == PG_STATE_STARTING;
 	if (timeout_ms > 0 && stopped_as_primary && crashed && s->v->role == PG_ROLE_PRIMARY &&
 		!f->standby_signal && !f->recovery_signal && !s->standby &&
-		s->v->lock == LOCK_HELD) {
+		s->v->lock == LOCK_HELD && !site_superseded(s)) {
+		if (site_awaited(s))
+			return true;
 		sync_start_strict(s);
 		struct ha_action *a = plan_task(s, TASK_START_PRIMARY);
 		a->task.start.role = PG_ROLE_PRIMARY;
@@ -165,8 +167,8 @@ static bool switchover_failed(const struct step *s)
 	 * switchover even without a clean shutdown in pg_control (X98). */
 	bool cut = s->m->outage.stop_cut && !s->sync_active && !s->v->files->standby_signal &&
 		   !s->v->files->recovery_conf;
-	return lease_is_usable(s) && !s->standby && !failover_is_manual(s) && k->valid &&
-	       (k->state == PG_DB_SHUTDOWNED || cut);
+	return lease_is_usable(s) && !s->standby && !site_superseded(s) && !failover_is_manual(s) &&
+	       k->valid && (k->state == PG_DB_SHUTDOWNED || cut);
 }
 
 /* Delays the start until the new leader is promoted, because the divergence check needs its new

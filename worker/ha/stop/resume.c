@@ -35,8 +35,9 @@ static bool may_resume(const struct step *s)
 	if (!str_eq(s->m->stop.leader, s->v->name) || s->m->stop.resume_tried || s->stopped ||
 		s->pg_there || s->v->task != TASK_NONE || !(s->unlocked || s->has_lock))
 		return false;
-	if (s->standby || s->paused || is_nofailover(s) || s->c->failover_present ||
-		s->set->watchdog_mode == WATCHDOG_REQUIRED || failsafe_excludes(s, s->v->name))
+	if (s->standby || site_superseded(s) || s->paused || is_nofailover(s) ||
+		s->c->failover_present || s->set->watchdog_mode == WATCHDOG_REQUIRED ||
+		failsafe_excludes(s, s->v->name))
 		return false;
 	return stopped_cleanly_as_primary(s->v->files) && nobody_has_led_since(s);
 }
@@ -46,6 +47,8 @@ bool rule_resume_leader(struct step *s)
 {
 	if (!may_resume(s))
 		return false;
+	if (site_awaited(s))
+		return true;
 	if (s->has_lock)
 		return plan_reread(s, STAGE_RESUME_READ, RULE_X203);
 	plan_add(s, HA_ACQUIRE);

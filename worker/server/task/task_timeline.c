@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "common/core/clock.h"
+#include "common/core/str.h"
 #include "common/ext/json.h"
 #include "worker/ha/lease/keeper_state.h"
 #include "worker/postgres/operations/control.h"
@@ -76,6 +77,10 @@ static int64_t with_minimum(const struct server *srv, int64_t taken)
 	int64_t minimum = srv->g->set.minimum_timeline;
 	taken = max64(taken, srv->probe.facts.timeline);
 	taken = max64(taken, leader_history_unknown_timeline(srv));
+	/* A demoted second site must find this site's timeline newer than its own. */
+	const struct other_site *other = &srv->site.other;
+	if (str_eq(other->system_id, srv->system_id) && other->timeline < UINT32_MAX)
+		minimum = max64(minimum, other->timeline + 1);
 	if (minimum <= taken)
 		return taken;
 	return minimum - 1 < taken + SKIPPED_MAX ? minimum - 1 : taken + SKIPPED_MAX;

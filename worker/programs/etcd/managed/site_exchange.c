@@ -11,7 +11,7 @@
 #include "common/core/str.h"
 #include "common/core/wait.h"
 #include "common/ext/json.h"
-#include "common/ext/site_json.h"
+#include "common/status/site_json.h"
 #include "worker/programs/etcd/managed/managed.h"
 #include "worker/programs/etcd/managed/private_files.h"
 #include "worker/programs/etcd/managed/site.h"
@@ -84,7 +84,7 @@ static void keep_order(struct node *n, const struct entry *registry, struct entr
 	struct site_order other = site_order_decode(json_object_get(heard, "other"));
 	struct site_order own = { .known = true,
 		.primary = !dynamic_is_standby_cluster(config->doc),
-		.promotion = site_promotion_in(config->doc),
+		.promotion = dynamic_site_promotion(config->doc),
 		.minimum_timeline = json_path_int(config->doc, "minimum_timeline") };
 	int64_t due =
 		site_promotion_due(own, site_order_decode(json_object_get(heard, "own")), other);

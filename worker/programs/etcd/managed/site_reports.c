@@ -10,7 +10,7 @@
 #include "common/core/runfile.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
-#include "common/ext/site_json.h"
+#include "common/status/site_json.h"
 #include "worker/programs/etcd/managed/managed.h"
 
 #define LOCK_FILE    "other-site.lock"

@@ -9,7 +9,7 @@
 #include "common/core/clock.h"
 #include "common/core/wait.h"
 #include "common/ext/json.h"
-#include "common/ext/site_json.h"
+#include "common/status/site_json.h"
 #include "worker/programs/etcd/managed/managed.h"
 #include "worker/programs/etcd/managed/private_files.h"
 #include "worker/programs/etcd/managed/site_reports.h"

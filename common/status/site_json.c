@@ -1,5 +1,5 @@
 /* See site_json.h. Pure. */
-#include "common/ext/site_json.h"
+#include "common/status/site_json.h"
 
 #include "common/core/str.h"
 #include "common/ext/json.h"
@@ -28,11 +28,6 @@ struct site_order site_order_decode(const json_t *doc)
 		.primary = json_is_true(json_object_get(doc, "primary")),
 		.promotion = number_in(doc, "promotion"),
 		.minimum_timeline = number_in(doc, "minimum_timeline") };
-}
-
-int64_t site_promotion_in(const json_t *config)
-{
-	return number_in(config, SITE_PROMOTION_KEY);
 }
 
 const char *site_role_word(enum site_role role)

@@ -6,8 +6,6 @@
 
 json_t *site_order_encode(struct site_order order); /* NULL if it is not known */
 struct site_order site_order_decode(const json_t *doc);
-/* Of a dynamic configuration. An invalid number counts as 0. */
-int64_t site_promotion_in(const json_t *config);
 const char *site_role_word(enum site_role role); /* NULL for SITE_ROLE_UNKNOWN */
 enum site_role site_role_of(const char *word);
 /* The field other_site of a member's report; null without a second site. */
