@@ -6,12 +6,14 @@
 #include "common/core/str.h"
 #include "common/ext/json.h"
 #include "common/model/defaults.h"
+#include "common/model/site.h"
 #include "ctl/ctl.h"
 #include "ctl/operations.h"
 #include "ctl/other_site.h"
 
 #define PATCH_WAIT_MS	    40000
 #define STATUS_WAIT_MS	    5000
+#define SUPERSEDED_MS	    10000
 #define LEADERLESS_TTLS	    4
 #define LOST_SITE_TIMELINES 10
 
@@ -20,9 +22,11 @@ struct role_change {
 	const char *verb, *noun, *past; /* demote, demotion, demoted */
 	const char *target;		/* role that the leader's member key says at the end */
 	bool demote;
-	bool to_other_site;    /* a demotion without options */
-	bool other_site_lost;  /* it has servers that do not respond */
-	int64_t leaderless_ms; /* since when the cluster has no leader; 0 = it has one */
+	struct demotion_options options;
+	json_t *other_site;	/* its report; owned, and NULL without a second site */
+	json_t *members_before; /* owned */
+	bool other_site_lost;	/* it has servers that do not respond */
+	int64_t leaderless_ms;	/* since when the cluster has no leader; 0 = it has one */
 };
 
 /* Role and state as a member publishes them; "" = not known. */
@@ -79,9 +83,11 @@ static const json_t *responsive(struct ctl *c, const struct view *v)
 
 /* A lost site that returns promotes a member too. pg_rewind and the WAL archive cannot tell two
  * timelines with the same ID apart, so the next IDs are left to that site. */
-static int64_t timeline_after_lost_site(const struct view *v)
+static int64_t timeline_after_lost_site(const struct view *v, const json_t *other_site)
 {
-	int64_t highest = 1;
+	int64_t highest = json_path_int(other_site, "timeline");
+	if (highest < 1 || highest > UINT32_MAX)
+		highest = 1;
 	size_t index;
 	json_t *m;
 	json_array_foreach(json_object_get(v->doc, "members"), index, m)
@@ -97,8 +103,11 @@ static void send_patch(const struct role_change *r, const struct view *v, json_t
 	struct answer ans;
 	json_t *body = json_pack("{s:O}", "standby_cluster", standby);
 	if (r->other_site_lost)
-		(void)json_object_set_new(
-			body, "minimum_timeline", json_integer(timeline_after_lost_site(v)));
+		(void)json_object_set_new(body, "minimum_timeline",
+			json_integer(timeline_after_lost_site(v, r->other_site)));
+	if (json_is_integer(json_object_get(r->other_site, "next_promotion")))
+		(void)json_object_set(
+			body, SITE_PROMOTION_KEY, json_object_get(r->other_site, "next_promotion"));
 	const json_t *to = v->leader[0] != '\0' ? member_find(v, v->leader) : responsive(r->c, v);
 	if (to == NULL && v->leader[0] == '\0')
 		fail("Failed to %s %s cluster: it has no leader, and no member responds", r->verb,
@@ -117,6 +126,33 @@ static void send_patch(const struct role_change *r, const struct view *v, json_t
 	answer_done(&ans);
 }
 
+/* A member reports the role of a primary as soon as its promotion is requested. Only the end of the
+ * recovery gives it another timeline. */
+static bool has_new_timeline(const struct role_change *r, const struct view *v)
+{
+	const json_t *leader = member_find(v, v->leader);
+	int64_t before = 0, timeline = json_path_int(leader, "timeline");
+	size_t index;
+	json_t *m;
+	json_array_foreach(r->members_before, index, m)
+	{
+		if (str_eq(member_str(m, "name"), v->leader))
+			before = json_path_int(m, "timeline");
+	}
+	return timeline != 0 && timeline != before;
+}
+
+/* Patroni has no such report. */
+static bool is_promoted(const struct role_change *r, const struct view *v)
+{
+	if (!has_new_timeline(r, v))
+		return false;
+	json_auto_t *report =
+		rest_get_json(r->c, member_find(v, v->leader), "/pgregent/member", STATUS_WAIT_MS);
+	const json_t *writes = json_object_get(report, "accepts_writes");
+	return writes == NULL || (json_is_true(writes) && json_path_str(report, "lsn") != NULL);
+}
+
 /* True: the change has been carried out; else says how far it is. */
 static bool progress(const struct role_change *r, const struct view *v, const char *old_leader)
 {
@@ -127,7 +163,8 @@ static bool progress(const struct role_change *r, const struct view *v, const ch
 	when_stamp(stamp, sizeof(stamp), 0);
 	bool led = v->leader[0] != '\0';
 	if (led && role_is(now.role, r->target) && strcmp(now.state, "running") == 0 &&
-		(!r->demote || strcmp(old.state, "running") == 0)) {
+		(r->demote ? old_leader[0] == '\0' || strcmp(old.state, "running") == 0
+			   : is_promoted(r, v))) {
 		printf("%s cluster is successfully %s\n", stamp, r->past);
 		return true;
 	}
@@ -225,28 +262,55 @@ static void find_leader(const struct role_change *r, const struct view *v, int64
 	answer_done(&ans);
 }
 
+static void read_other_site(struct role_change *r, const struct view *v)
+{
+	json_decref(r->other_site);
+	r->other_site = other_site_report(r->c, v->scope);
+}
+
 static void check_other_site(struct role_change *r, const struct view *v)
 {
-	if (r->to_other_site)
-		other_site_check_demotion(r->c, v);
-	if (!r->demote)
-		r->other_site_lost = other_site_check_promotion(r->c, v);
+	if (r->demote)
+		other_site_check_demotion(r->c, v, r->other_site, r->options);
+	else
+		r->other_site_lost = other_site_check_promotion(r->c, v, r->other_site);
+}
+
+/* A superseded site has no leader, and both commands are its ways out. */
+static void refuse_needless(const struct role_change *r, const struct view *v)
+{
+	struct standing s;
+	if (v->leader[0] == '\0' && !other_site_supersedes(r->other_site) &&
+		(r->demote || json_object_size(json_object_get(v->config, "standby_cluster")) == 0))
+		fail("Cluster has no leader, %s is not possible", r->noun);
+	stand(r->c, v, v->leader, &s);
+	if (role_is(s.role, r->target))
+		fail("Cluster is already in the required state");
+}
+
+/* The agents ask the other site before the promotion, and may learn more than this command knew.
+ * They need a moment to read the new configuration. */
+static void fail_if_superseded(struct role_change *r, const struct view *v, int64_t leaderless_ms)
+{
+	if (r->other_site == NULL || leaderless_ms < SUPERSEDED_MS)
+		return;
+	read_other_site(r, v);
+	if (other_site_supersedes(r->other_site))
+		fail("standby_cluster was removed, but no member is promoted, because the site %s "
+		     "was "
+		     "promoted too. For the ways out, run: %s status",
+			member_str(r->other_site, "name"), r->c->prog);
 }
 
 static void change_role(struct role_change *r, const struct args *a, json_t *standby)
 {
 	struct view v;
-	struct standing s;
 	char old_leader[LIMIT_NAME], question[LIMIT_NAME + 64];
 	const char *scope = source_scope_of(r->c, a);
 	source_read(r->c, scope, &v);
-	if (v.leader[0] == '\0' &&
-		(r->demote || json_object_size(json_object_get(v.config, "standby_cluster")) == 0))
-		fail("Cluster has no leader, %s is not possible", r->noun);
+	read_other_site(r, &v);
+	refuse_needless(r, &v);
 	put_copy(old_leader, sizeof(old_leader), v.leader);
-	stand(r->c, &v, v.leader, &s);
-	if (role_is(s.role, r->target))
-		fail("Cluster is already in the required state");
 	operations_ask(&v, r->c->command, NULL);
 	printf("Current cluster topology\n");
 	members_print(&v, TABLE_PRETTY, false, false);
@@ -259,8 +323,14 @@ static void change_role(struct role_change *r, const struct args *a, json_t *sta
 	if (!args_has(a, "force") && !prompt_confirm(question))
 		fail("Aborted cluster %s", r->noun);
 	/* The prompt may stay open for hours, during which the other site can be promoted. */
-	if (!args_has(a, "force"))
+	if (!args_has(a, "force")) {
+		source_done(&v);
+		source_read(r->c, scope, &v);
+		read_other_site(r, &v);
+		refuse_needless(r, &v);
 		check_other_site(r, &v);
+	}
+	r->members_before = json_incref(json_object_get(v.doc, "members"));
 	send_patch(r, &v, standby);
 	/* A stop or a promotion is awaited without a bound, as in Patroni. */
 	int64_t at_us = clock_monotonic_us();
@@ -269,13 +339,17 @@ static void change_role(struct role_change *r, const struct args *a, json_t *sta
 		source_read(r->c, scope, &v);
 		done = progress(r, &v, old_leader);
 		int64_t leaderless_ms = leaderless_for_ms(r, &v);
-		if (!done && !r->demote)
+		if (!done && !r->demote) {
+			fail_if_superseded(r, &v, leaderless_ms);
 			find_leader(r, &v, leaderless_ms);
+		}
 		if (!done)
 			watch_sleep(1, &at_us);
 	}
 	members_print(&v, TABLE_PRETTY, false, false);
 	source_done(&v);
+	json_decref(r->other_site);
+	json_decref(r->members_before);
 }
 
 void cmd_demote_cluster(struct ctl *c, const struct args *a)
@@ -306,7 +380,8 @@ void cmd_demote_cluster(struct ctl *c, const struct args *a)
 			    .past = "demoted",
 			    .target = "standby_leader",
 			    .demote = true,
-			    .to_other_site = !has_source },
+			    .options = { .to_other_site = !has_source,
+				    .discard_commits = args_has(a, "discard-commits") } },
 		a, standby);
 	json_decref(standby);
 }

@@ -11,6 +11,7 @@
 #include "ctl/groups.h"
 #include "ctl/interrupt.h"
 #include "ctl/operations.h"
+#include "ctl/other_site.h"
 
 #define TIMEOUT_S     300
 #define TIMEOUT_MAX_S 86400
@@ -149,6 +150,25 @@ static bool has_ended(const struct order *o, struct buf *out)
 	return out->len == 0;
 }
 
+/* Such a site gets no leader, and its members stream from none. */
+static void fail_if_superseded(const struct order *o)
+{
+	const json_t *site = other_site_report_in(o->status);
+	if (o->stops || !other_site_supersedes(site))
+		return;
+	for (size_t i = 0; i < json_array_size(o->names); i++) {
+		const json_t *m = status_member(o->status, name_at(o, i));
+		if (responds(m) && !json_is_string(json_object_get(m, "lsn")))
+			return;
+	}
+	fail("PostgreSQL runs read-only, and this site gets no primary: the site %s was promoted "
+	     "%s. "
+	     "To follow that site, run: %s demote-cluster %s",
+		member_str(site, "name"),
+		str_eq(member_str(site, "promoted"), "later") ? "later" : "too", o->c->prog,
+		o->v.scope);
+}
+
 static void order_wait(struct order *o)
 {
 	int64_t end_ms = clock_boot_ms() + o->timeout_s * 1000;
@@ -161,6 +181,7 @@ static void order_wait(struct order *o)
 			o->status = status;
 			if (has_ended(o, &open))
 				return;
+			fail_if_superseded(o);
 		}
 		if (clock_boot_ms() >= end_ms)
 			fail("The %s has not finished within %lld s: %s\nIt stays in effect, and "

@@ -128,7 +128,9 @@ static const struct opt demote_opts[] = { GROUP, FORCE,
 	{ 0, "host", NULL, true, NULL, "Address of the remote node" },
 	{ 0, "port", NULL, true, NULL, "Port of the remote node" },
 	{ 0, "restore-command", NULL, true, NULL, "Command to restore WAL of the remote primary" },
-	{ 0, "primary-slot-name", NULL, true, NULL, "Slot to use on the remote node" }, HELP, END };
+	{ 0, "primary-slot-name", NULL, true, NULL, "Slot to use on the remote node" },
+	{ 0, "discard-commits", NULL, false, NULL, "Give up commits of the site promoted last" },
+	HELP, END };
 static const struct opt upgrade_opts[] = {
 	{ 0, "all", NULL, false, NULL, "Upgrade every agent on this node" }, HELP, END
 };

@@ -164,8 +164,8 @@ def test_a_lost_site_with_backups_and_poolers_returns_and_moves(work):
         assert "Recoverable from" in second.ok("pgregentctl", "backup", "list")
 
         first.reboot()
-        wait_until(lambda: insert([first], 100), 90, "the lost site has a primary again", every=0.5)
-        assert [m.sql("SELECT left(pg_walfile_name(pg_current_wal_lsn()), 8)") for m in (first, second)] == ["00000002", "0000000C"]
+        wait_until(lambda: "rule=X261" in first.logged() and rows(first), 120, "the lost site is back, without a primary", every=0.5)
+        assert second.sql("SELECT left(pg_walfile_name(pg_current_wal_lsn()), 8)") == "0000000C"
         first.ok("pgregentctl", "demote-cluster", "--force")
         wait_standby_site([first])
         writes.reach([second], [first])
