@@ -239,13 +239,15 @@ chaos-network: ## 500 network faults and power cuts on three hosts, on every DCS
 LIFE_NEEDS := $(patsubst %,$(DEBS)/%.ready,pg13 pg17 pg18 pgbackrest-newest seaweedfs)
 LIFE_NEEDS += $(if $(FAST),$(patsubst %,build/module/%/pgregent_commits.so,15 17 18))
 run_life = PGREGENT_BUILD=$(1) tests/life/run.py $(if $(JOBS),--jobs $(JOBS)) $(if $(TTL),--ttl $(TTL)) $(if $(V),--verbose) $(if $(FAST),--fast-failover $(FAST)) $(if $(VIP),--vip)
-life: deps-install ## random commands and faults on a cluster of pgregent init; as root; SEED=n LIVES=30 STEPS=30 V=1
+life: deps-install ## random commands and faults on a cluster of pgregent init; as root; SEED=n LIVES=30 STEPS=30 SITES=2 V=1
 	@$(MAKE) --no-print-directory SAN=0 $(if $(PGREGENT_BUILD),,all) $(LIFE_NEEDS)
-	@$(call run_life,$(or $(PGREGENT_BUILD),$(CURDIR)/build/release)) $(if $(SEED),--seed $(SEED)) $(if $(LIVES),--lives $(LIVES)) $(if $(STEPS),--steps $(STEPS))
-life-regressions: deps-install ## fixed lives that must fail on the release 2c97f47, and pass on this tree; as root
-	@$(MAKE) --no-print-directory SAN=0 all $(LIFE_NEEDS) build/released/2c97f47.ready
+	@$(call run_life,$(or $(PGREGENT_BUILD),$(CURDIR)/build/release)) $(if $(SEED),--seed $(SEED)) $(if $(LIVES),--lives $(LIVES)) $(if $(STEPS),--steps $(STEPS)) \
+		$(if $(SITES),--sites $(SITES))
+life-regressions: deps-install ## fixed lives that must fail on a release, and pass on this tree; as root
+	@$(MAKE) --no-print-directory SAN=0 all $(LIFE_NEEDS) build/released/2c97f47.ready build/released/3bb1fa84.ready
 	@$(call run_life,$(CURDIR)/build/released/2c97f47/build/release) --script regressions --must-fail
-	@$(call run_life,$(CURDIR)/build/release) --script regressions
+	@$(call run_life,$(CURDIR)/build/released/3bb1fa84/build/release) --script site-regressions --must-fail
+	@$(call run_life,$(CURDIR)/build/release) --script regressions site-regressions
 .PHONY: life life-regressions
 vm-test: deps-install ## one node in QEMU, with systemd and a watchdog device that resets it; as root
 	@tests/deps-install.sh qemu-system-x86 systemd

@@ -1,6 +1,7 @@
 """The machines of one life and the cluster on them: how they are set up, and what the test remembers of them."""
 import collections
 import contextlib
+import copy
 import json
 import random
 import re
@@ -22,6 +23,7 @@ from life.variation import Variation
 from namespaces.machines import CONFIG, PASSWORD, token_in
 from namespaces.own_network import ip, own_network
 from features import commit_module
+from features.one_address import VIP
 from features.pg_upgrade_rig import programs_of
 from basics.util import wait_until
 
@@ -46,20 +48,31 @@ class Site:
         self.base, self.variation, self.rng, self.ttl = base, variation, rng, ttl
         self.transcript, self.ledger, self.stack = Transcript(base + "/transcript.txt", echo), Ledger(), contextlib.ExitStack()
         self.counts: collections.Counter[tuple[str, str]] = collections.Counter()
-        self.machines, self.disks_obstacle = 0, disks.obstacle(variation.file_system)
+        self.machines: list[Host] = []  # all that the life has had
+        self.disks_obstacle, self.step = disks.obstacle(variation.file_system), 0
+        self.subscriber: Subscriber | None = None
+        self.writer = Writer(self.ledger, self.addresses, lambda: self.claims("writes"), variation.large_objects)
+        self.new_cluster("main", variation.nodes, VIP, variation.majors[0])
+
+    def new_cluster(self, name: str, size: int, vip: str, major: int) -> None:
+        """What two sites of one life do not share."""
+        self.name, self.size, self.vip = name, size, vip
         self.nodes: list[Host] = []
         self.away: dict[Host, int] = {}  # the step in which it returns
         self.repository_fault_until: int | None = None
-        self.step = 0
-        self.subscriber: Subscriber | None = None
         self.leader: Host  # as of the last judgement, like the next three
-        self.major, self.kept, self.upgrade_open = variation.majors[0], None, False
+        self.major, self.kept, self.upgrade_open = major, None, False
         self.began = self.archived = 0.0
         self.recoverable_since: dict[int, int] = {}  # by major version
         self.switches: list[Switch] = []
         self.undo_offered = self.repository_lost = self.may_have_gap = False
         self.work_mem: set[str] = {"4MB"}
-        self.writer = Writer(self.ledger, lambda: [h.address for h in self.data_nodes()], lambda: self.claims("writes"), variation.large_objects)
+
+    def other_site(self, name: str, size: int, vip: str) -> "Site":
+        """It has no machines yet. The ledger, the application, the transcript and the repository are those of this site."""
+        other = copy.copy(self)
+        other.new_cluster(name, size, vip, self.major)
+        return other
 
     def __enter__(self) -> "Site":
         return self
@@ -71,6 +84,12 @@ class Site:
     def data_nodes(self) -> list[Host]:
         """Those that have power."""
         return [h for h in self.nodes if h.up and not h.witness]
+
+    def addresses(self) -> list[str]:
+        return [h.address for h in self.data_nodes()]
+
+    def address_options(self) -> list[str]:
+        return ["--pooler", "--vip", self.vip] if self.variation.one_address else []
 
     def standbys(self) -> list[Host]:
         return [h for h in self.data_nodes() if h is not self.leader and h.name != self.kept]
@@ -133,9 +152,9 @@ class Site:
             commit_module.install(host, programs_of(major), commit_module.module_file(major))
 
     def new_machine(self) -> Host:
-        self.machines += 1
-        host = Host(self.machines, self.base, self.transcript, self.variation.path(), self.mount,
+        host = Host(len(self.machines) + 1, self.base, self.transcript, self.variation.path(), self.mount,
                     None if self.disks_obstacle else self.variation.file_system)
+        self.machines.append(host)
         self.stack.callback(host.power_off)
         return host
 
@@ -155,8 +174,11 @@ class Site:
         words = ["pgregent", "join", token, "--no-start"]
         if host.witness:
             return words + ["--witness"]
+        return words + self.server_options(host)
+
+    def server_options(self, host: Host) -> list[str]:
         directory = self.fixed_data_directory(host)
-        return words + ["--bin-dir", programs_of(self.major)] + ["--data-dir", directory] * bool(directory)
+        return ["--bin-dir", programs_of(self.major)] + ["--data-dir", directory] * bool(directory)
 
     def start_node(self, host: Host) -> None:
         if not host.witness and not self.variation.one_address:
@@ -183,7 +205,7 @@ class Site:
         self.stack.callback(self.repository.close)
         self.leader = first = self.new_machine()
         words = ["pgregent", "init", "--no-start", "--bin-dir", self.variation.first_programs(), "--backup", self.repository.option(first)]
-        words += ["--fast-failover", self.variation.fast_failover] * bool(self.variation.fast_failover) + self.variation.address_options()
+        words += ["--fast-failover", self.variation.fast_failover] * bool(self.variation.fast_failover) + self.address_options()
         if self.variation.adopted:
             self.start_server_to_adopt(first)
             first.must(*words, "--adopt", "--restart")
@@ -224,8 +246,8 @@ class Site:
         wait_until(leads, SETUP_BOUND, f"{first.name} leads", 0.5)
 
     def add_other_nodes(self) -> None:
-        self.add_node()
-        self.add_node(self.variation.witness)
+        for number in range(2, self.size + 1):
+            self.add_node(self.variation.witness and number == 3)
 
     def start_server_to_adopt(self, host: Host) -> None:
         programs = self.variation.first_programs()

@@ -82,13 +82,13 @@ def scheduled_switchover(site: Site) -> Order:
 
 
 def scheduled_restart(site: Site) -> Order:
-    return ctl(site, "restart", "main", "--scheduled", in_an_hour(), "--force", succeeded=says_success,
+    return ctl(site, "restart", site.name, "--scheduled", in_an_hour(), "--force", succeeded=says_success,
                afterwards=lambda _: flush(site, "restart_scheduled", "restart", "--force"))
 
 
 def flush(site: Site, condition: str, *words: str) -> None:
     for _ in range(5):
-        site.leader.type("pgregentctl", "flush", "main", *words)
+        site.leader.type("pgregentctl", "flush", site.name, *words)
         if condition not in site.leader.look("status"):
             return
     raise Violation(f"after flush, status still shows {condition}")
@@ -97,12 +97,12 @@ def flush(site: Site, condition: str, *words: str) -> None:
 def restart(site: Site) -> Order:
     host = site.rng.choice([site.leader] + site.standbys())
     started = start_time(host)
-    return ctl(site, "restart", "main", host.name, "--force", succeeded=says_success, effect=lambda: start_time(host) != started)
+    return ctl(site, "restart", site.name, host.name, "--force", succeeded=says_success, effect=lambda: start_time(host) != started)
 
 
 def rolling_restart(site: Site) -> Order:
     started = {h: start_time(h) for h in [site.leader] + site.standbys()}
-    return ctl(site, "restart", "main", "--rolling", "--all", "--allow-fewer-standbys", "--step-timeout", 90,
+    return ctl(site, "restart", site.name, "--rolling", "--all", "--allow-fewer-standbys", "--step-timeout", 90,
                effect=lambda: all(start_time(h) != at for h, at in started.items()),
                promised=site.undisturbed() and not site.upgrade_open and not site.variation.subscriber)
 
@@ -111,11 +111,11 @@ def reinit(site: Site, name: str | None = None) -> Order | None:
     if (host := named(site, name, [h for h in site.data_nodes() if h is not site.leader])) is None:
         return None
     started = start_time(host)
-    return ctl(site, "reinit", "main", host.name, "--force", succeeded=says_success, effect=lambda: start_time(host) != started)
+    return ctl(site, "reinit", site.name, host.name, "--force", succeeded=says_success, effect=lambda: start_time(host) != started)
 
 
 def reload(site: Site) -> Order:
-    return ctl(site, "reload", "main", "--force", succeeded=lambda command: "Reload request received" in command.output, keeps_unlogged=True)
+    return ctl(site, "reload", site.name, "--force", succeeded=lambda command: "Reload request received" in command.output, keeps_unlogged=True)
 
 
 def edit_config(site: Site) -> Order:

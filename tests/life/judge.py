@@ -14,12 +14,12 @@ from life.cluster_site import Site
 from life.hosts import Host
 from life.ledger import ABSENT, Violation, difference
 from basics.util import wait_until
-from features.one_address import VIP
 
 PATIENCE, BOUND = 25, 240  # seconds beyond ttl: until the advice of `why` is followed, and until the life fails
 AGENT_RESTARTS_MAX = 3
 # Advice that loses no commit. Only a command that is printed completely is typed.
-CURE = re.compile(r"pgregentctl (reinit main node\d+|reload main(?: node\d+)?|backup now(?: main)?|backup new-repository(?: main)?|resume main)")
+CLUSTER = r" (?:main|site\d+)"
+CURE = re.compile(rf"pgregentctl (reinit{CLUSTER} node\d+|reload{CLUSTER}(?: node\d+)?|backup (?:now|new-repository)(?:{CLUSTER})?|resume{CLUSTER})")
 UNSETTLED = ("preparing", "upgrading", "switching", "reverting", "finishing")
 
 
@@ -72,7 +72,7 @@ class Judge:
                 raise Violation(f"the cluster did not recover within {BOUND + site.ttl} s: {obstacle}")
             if time.monotonic() - helped > PATIENCE + site.ttl:
                 site.transcript.note("still waiting: " + obstacle)
-                if not site.undisturbed():
+                if self.has_faults():
                     self.end_faults(True)
                     began = time.monotonic()
                 else:
@@ -97,6 +97,9 @@ class Judge:
         self.check_archive()
 
     # ---- what a DBA does ----
+
+    def has_faults(self) -> bool:
+        return not self.site.undisturbed()
 
     def end_faults(self, all_of_them: bool = False) -> None:
         site = self.site
@@ -127,10 +130,18 @@ class Judge:
         for cure in sorted({c for condition in conditions(host) if condition["level"] != "info" for c in CURE.findall(condition["hint"])}):
             # The user gives up a repository only after its loss.
             if "new-repository" not in cure or site.repository_lost:
-                site.counts["advice: " + " ".join(w for w in cure.split() if not re.match(r"main|node", w)), "done"] += 1
+                site.counts["advice: " + " ".join(w for w in cure.split() if not re.match(r"main|site|node", w)), "done"] += 1
                 host.type("pgregentctl", *shlex.split(cure), answer="y\n" * 3)
 
     # ---- the checks ----
+
+    def standbys(self) -> list[Host]:
+        """The servers that must have the leader's data."""
+        return self.site.standbys()
+
+    def publishers(self) -> list[Host]:
+        """The nodes that the subscriber's connection string names."""
+        return [h for h in self.site.nodes if not h.witness]
 
     def check_roles(self) -> None:
         site, primaries, lacking = self.site, [], {}
@@ -168,7 +179,10 @@ class Judge:
         for name, phase in (("pg-upgrade", phase_in(self.upgrade)), ("restore", self.cancel_prepared_restore())):
             if phase in UNSETTLED:
                 raise NotYet(f"{name} is in the phase {phase}")
-        # The lock of a command that was killed has to expire.
+        self.check_no_lock()
+
+    def check_no_lock(self) -> None:
+        """The lock of a command that was killed has to expire."""
         if held := [c["message"] for c in conditions(self.site.leader) if c["name"] in ("operation_lock_held", "rolling_restart")]:
             raise NotYet(held[0])
 
@@ -189,14 +203,14 @@ class Judge:
             switch.ended = min(switch.ended, time.time())
         with self.session(site.leader) as s:
             lsn = s.value("SELECT pg_current_wal_flush_lsn()")
-        for host in site.standbys():
+        for host in self.standbys():
             with self.session(host) as s:
                 within(10, lambda: s.value(f"SELECT pg_last_wal_replay_lsn() >= '{lsn}'"), f"{host.name} replays the leader's WAL")
                 if (has := {name for (name,) in s.rows("SELECT datname FROM pg_database")}) != existing:
                     raise NotYet(f"{host.name} has the databases {has}, and the leader {existing}")
         for database in existing & heads.keys():
             expected = self.ledger.content(heads[database], TABLES)
-            for host in [site.leader] + site.standbys():
+            for host in [site.leader] + self.standbys():
                 with self.session(host, database) as s:
                     found = s.content()
                 if host is not site.leader and max(found["journal"], default=0) != heads[database]:
@@ -218,7 +232,7 @@ class Judge:
     def write(self, databases: list[str]) -> None:
         """To every table of every database, and through every pooler."""
         site = self.site
-        poolers = [h.address for h in site.data_nodes()] + [VIP] * site.variation.one_address
+        poolers = site.addresses() + [site.vip] * site.variation.one_address
         for address, database, port in [(site.leader.address, d, application.DIRECT) for d in databases] + [(a, DATABASE, POOLER) for a in poolers]:
             with Session(address, database, port, "app") as s:
                 transact(s, self.ledger, TABLES, site.variation.large_objects)
@@ -246,7 +260,7 @@ class Judge:
         site, subscriber = self.site, self.site.subscriber
         if subscriber is None:
             return
-        addresses = [site.leader.address] + [h.address for h in site.nodes if not h.witness and h is not site.leader]
+        addresses = [site.leader.address] + [h.address for h in self.publishers() if h is not site.leader]
         subscriber.follow(addresses)
         if subscriber.first is not None:
             head = max(self.ledger.possible(DATABASE))
@@ -256,8 +270,7 @@ class Judge:
             site.counts["subscriber stops with an error", "done"] += 1
             subscriber.unsubscribe()
         subscriber.slots += 1
-        slots = json.dumps({subscriber.slot: {"type": "logical", "database": DATABASE, "plugin": "pgoutput"}})
-        site.leader.must("pgregentctl", "edit-config", "--force", "--quiet", "-s", "slots=" + slots)
+        subscriber.define_slot(site.leader)
         with self.session(site.leader) as s:
             query = f"SELECT 1 FROM pg_replication_slots WHERE slot_name = '{subscriber.slot}' AND confirmed_flush_lsn IS NOT NULL"
             within(30, lambda: s.rows(query), "the leader creates the logical slot")

@@ -40,7 +40,7 @@ class Mistakes:
     def restart_standbys(self) -> None:
         """Some damage shows only at the next start."""
         for host in self.site.standbys():
-            host.type("pgregentctl", "restart", "main", host.name, "--force")
+            host.type("pgregentctl", "restart", self.site.name, host.name, "--force")
         self.judge.settle()
 
     def replica_promoted_by_hand(self) -> bool:
@@ -110,11 +110,11 @@ class Mistakes:
             return host.logged().count("creating replica method=")
         before, others = clones(), [h for h in site.standbys() if h is not host]
         alter_system("SET pre_auth_delay = 1")
-        if site.leader.type("pgregentctl", "stop", "main", host.name, "--force", "--timeout", 120).ok:
+        if site.leader.type("pgregentctl", "stop", site.name, host.name, "--force", "--timeout", 120).ok:
             if others:
                 switchover = site.leader.type("pgregentctl", "switchover", "--candidate", self.rng.choice(others).name, "--force")
                 site.counts["switchover", "done" if commands.says_success(switchover) else "refused"] += 1
-            site.leader.must("pgregentctl", "start", "main", host.name, "--timeout", 120)
+            site.leader.must("pgregentctl", "start", site.name, host.name, "--timeout", 120)
         self.judge.settle()
         if clones() != before:
             raise Violation(f"{host.name} was cloned again, although only its logins were slow")

@@ -20,8 +20,9 @@ sys.path[:1] = [TESTS, TESTS + "/integration/lib"]
 from namespaces import mounts  # noqa: E402
 from life.cluster_site import Site  # noqa: E402
 from life.ledger import Violation  # noqa: E402
-from life.scripts import REGRESSIONS, SCRIPTS  # noqa: E402
+from life.scripts import EXPECTED_VIOLATIONS, GROUPS, SCRIPTS  # noqa: E402
 from life.steps import Life  # noqa: E402
+from life.two_sites import TwoSites  # noqa: E402
 from life.variation import Variation  # noqa: E402
 
 OUTCOMES = ("done", "refused", "failed", "interrupted")
@@ -51,8 +52,9 @@ def live(seed: int, script: str | None, options: argparse.Namespace) -> Result:
     variation, steps = SCRIPTS[script] if script else (Variation.of(rng), [(step, {}) for step in options.do or [None] * options.steps])
     variation = variation.with_both_options(options.fast_failover) if options.fast_failover else variation
     variation.one_address = options.vip
+    variation = variation.with_second_site(rng) if options.sites == 2 and not script else variation
     with Site(base, variation, rng, options.ttl, options.verbose) as site:
-        result, life = Result(name, "", site.counts), Life(site)
+        result, life = Result(name, "", site.counts), (TwoSites if variation.second_site_nodes else Life)(site)
         try:
             life.begin()
             for step, arguments in steps:
@@ -63,16 +65,17 @@ def live(seed: int, script: str | None, options: argparse.Namespace) -> Result:
         except Exception:
             result.error = traceback.format_exc()
         if problem := result.violation or result.error:
-            describe_state(site)
-            site.transcript.note(f"FAILED in step {site.step}: {problem}")
-    result.summary = f"{site.step} steps, {site.ledger.acknowledged} commits, {time.monotonic() - began:.0f} s; {variation}"
+            for each in life.sites():
+                describe_state(each)
+            site.transcript.note(f"FAILED in step {life.sites()[0].step}: {problem}")
+    result.summary = f"{life.sites()[0].step} steps, {site.ledger.acknowledged} commits, {time.monotonic() - began:.0f} s; {variation}"
     if site.disks_obstacle:
         result.summary += f"; WARNING: power cuts lost no data, because {site.disks_obstacle}"
     if problem:
         commands = "\n".join(line for line in site.transcript.text().splitlines() if not line.startswith("#     "))
         result.summary += f"\n{commands}\nThe output of each command, and the logs: {base}"
-        for disk in (f"{base}/node{number}" for number in range(1, site.machines + 1) if not options.keep):
-            shutil.rmtree(disk)
+        for host in site.machines if not options.keep else ():
+            shutil.rmtree(host.disk)
     else:
         shutil.rmtree(base)
     return result
@@ -118,11 +121,12 @@ def parse() -> argparse.Namespace:
     parser.add_argument("--seed", type=int, default=random.randrange(10 ** 9), help="of the first life; default: a new one")
     parser.add_argument("--lives", type=int, default=1)
     parser.add_argument("--steps", type=int, default=30)
-    parser.add_argument("--script", nargs="+", choices=[*SCRIPTS, "regressions"], help="fixed steps instead of random ones")
+    parser.add_argument("--script", nargs="+", choices=[*SCRIPTS, *GROUPS], help="fixed steps instead of random ones")
     parser.add_argument("--do", nargs="+", metavar="STEP", help="these steps instead of random ones, on the set-up of the seed")
     parser.add_argument("--must-fail", action="store_true", help="each life has to end with a violation")
     parser.add_argument("--jobs", type=int, default=os.cpu_count(), help="lives at a time")
     parser.add_argument("--ttl", type=int, default=12)
+    parser.add_argument("--sites", type=int, choices=(1, 2), default=1, help="2: with a standby site")
     parser.add_argument("--vip", action="store_true", help="with the pooler and the virtual IP of init")
     parser.add_argument("--fast-failover", metavar="TIME", help="with that short lease, and with protect_commits")
     parser.add_argument("--dir", default="/dev/shm" if shutil.disk_usage("/dev/shm").free > 8 << 30 else "/tmp")
@@ -136,12 +140,13 @@ def parse() -> argparse.Namespace:
 
 def main() -> int:
     options, counts, bad = parse(), collections.Counter(), 0
-    scripts = [name for word in options.script or [] for name in (REGRESSIONS if word == "regressions" else [word])]
+    scripts = [name for word in options.script or [] for name in GROUPS.get(word, [word])]
     lives = [(options.seed, script) for script in scripts] or [(options.seed + i, None) for i in range(options.lives)]
     exit_at_first_signal()
     for result in results_of(lives, options):
         counts += result.counts
         wrong = bool(result.error) or bool(result.violation) != options.must_fail
+        wrong |= options.must_fail and EXPECTED_VIOLATIONS.get(result.name, "") not in (result.violation or "")
         bad += wrong
         text = result.summary if wrong or not result.violation else "as expected, " + result.violation
         print(f"{result.name}: {'FAILED' if wrong else 'ok'}: {text}", flush=True)

@@ -25,8 +25,12 @@ DATABASES_MAX = 3
 
 
 class Life(mistakes.Mistakes):
-    def __init__(self, site: Site) -> None:
-        self.site, self.rng, self.judge, self.note = site, site.rng, Judge(site), site.transcript.note
+    def __init__(self, site: Site, judge: Judge | None = None, allows: Callable[[str], bool] = lambda name: True) -> None:
+        """`allows` limits the steps and commands that are chosen at random."""
+        self.site, self.rng, self.judge, self.note, self.allows = site, site.rng, judge or Judge(site), site.transcript.note, allows
+
+    def sites(self) -> list[Site]:
+        return [self.site]
 
     def begin(self) -> None:
         site = self.site
@@ -49,15 +53,20 @@ class Life(mistakes.Mistakes):
         while True:
             chosen = name or self.choose(self.weights())
             self.note(f"step {site.step}: {chosen}")
-            maker = getattr(commands, chosen, None)
-            if (self.alone(chosen, lambda s: maker(s, **arguments)) if maker else getattr(self, chosen)(**arguments)) is not False:
-                break
+            if self.attempt(chosen, **arguments):
+                return
             self.note("that is not possible now")
             if name:
                 assert not site.undisturbed(), f"the step {name} is not possible now"
                 self.end()
-        if not maker:
-            site.counts[chosen, "done"] += 1
+
+    def attempt(self, name: str, /, **arguments) -> bool:
+        """False: the step is not possible now."""
+        if maker := getattr(commands, name, None):
+            return self.alone(name, lambda site: maker(site, **arguments))
+        if possible := getattr(self, name)(**arguments) is not False:
+            self.site.counts[name, "done"] += 1
+        return possible
 
     def end(self) -> None:
         self.note("all faults end")
@@ -68,18 +77,22 @@ class Life(mistakes.Mistakes):
         return self.rng.choices(list(weights), list(weights.values()))[0]
 
     def weights(self) -> dict[str, float]:
-        single = commands.weights(self.site)
+        single = self.command_weights()
         scale = 36 / sum(single.values())
-        return {maker.__name__: weight * scale for maker, weight in single.items()} | {
+        weights = {maker.__name__: weight * scale for maker, weight in single.items()} | {
             "interruption": 16, "overlap": 16, "maintenance_mode": 2, "power_cut": 3, "promised_failover": 4, "blackout": 2,
             "node_stays_away": 3,
             "repository_unreachable": 2, "repository_full": 1, "repository_emptied": 1, "repository_moved": 1, "mistyped_retention": 1,
             "create_database": 3, "drop_database": 2, "dropped_database_restored": 2, "all_machines_lost": 1.5, "majority_lost": 0.7,
             "standby_cluster_and_back": 0.7, "stop_and_start": 3, "new_addresses": 2.5, "second_site": 1.5,
             "cut_during_clone": 3} | mistakes.WEIGHTS
+        return {name: weight for name, weight in weights.items() if self.allows(name)}
+
+    def command_weights(self) -> dict[Maker, float]:
+        return {maker: weight for maker, weight in commands.weights(self.site).items() if self.allows(maker.__name__)}
 
     def some_order(self, fits: Callable[[Maker, float], bool] = lambda maker, weight: True) -> tuple[str, Order]:
-        weights = {maker: weight for maker, weight in commands.weights(self.site).items() if fits(maker, weight)}
+        weights = {maker: weight for maker, weight in self.command_weights().items() if fits(maker, weight)}
         while (order := (maker := self.choose(weights))(self.site)) is None:
             del weights[maker]
         return maker.__name__, order
@@ -196,7 +209,7 @@ class Life(mistakes.Mistakes):
         hosts = [leader] + site.standbys() if whole else [self.rng.choice(site.standbys())]
         names = [] if whole else [hosts[0].name]
         self.wait_for_votes()
-        stop = site.any_node().type("pgregentctl", "stop", "main", *names, "--force", "--timeout", 120)
+        stop = site.any_node().type("pgregentctl", "stop", site.name, *names, "--force", "--timeout", 120)
         site.counts["stop", "done" if stop.ok else "refused"] += 1
         if not stop.ok:
             if "nothing was changed" not in stop.output:
@@ -210,7 +223,7 @@ class Life(mistakes.Mistakes):
             raise Violation(f"PostgreSQL runs on {running} after {stop.line}")
         if whole and site.claims("writes"):
             raise Violation('status says "Writes: yes" in a stopped cluster')
-        site.any_node().must("pgregentctl", "start", "main", *names, "--timeout", 120)
+        site.any_node().must("pgregentctl", "start", site.name, *names, "--timeout", 120)
         self.judge.settle(keeps_unlogged=whole or not reboot)
         if whole and site.leader is not leader:
             raise Violation(f"{leader.name} led before the stop, and {site.leader.name} leads after the start")
@@ -244,7 +257,7 @@ class Life(mistakes.Mistakes):
             return False
         host, directory = member
         clones, file = host.logged().count("creating replica"), self.rng.choice(["backup_label", "PG_VERSION", "global/pg_control"])
-        if not commands.says_success(site.leader.type("pgregentctl", "reinit", "main", host.name, "--force")):
+        if not commands.says_success(site.leader.type("pgregentctl", "reinit", site.name, host.name, "--force")):
             return False
         with contextlib.suppress(AssertionError):
             wait_until(lambda: host.logged().count("creating replica") > clones, 60, "the clone begins", 0.1)
@@ -361,30 +374,40 @@ class Life(mistakes.Mistakes):
         self.judge.settle()
         return True
 
-    def all_machines_lost(self) -> bool:
+    def all_machines_lost(self, names_stanza: bool = True) -> bool:
         site = self.site
         if site.repository_fault_until is not None:
             return False
-        stanza = yaml.safe_load(site.leader.read(CONFIG))["backup"].get("stanza", "main")
+        stanza = yaml.safe_load(site.leader.read(CONFIG)).get("backup", {}).get("stanza", site.name)
         archived, lost, major = site.archived, time.time(), site.major
         for host in list(site.nodes):
             site.discard(host)
         gone = time.time()
         site.ledger.losses.append(Loss("the loss of all machines", lost, lambda database: site.ledger.heads_between(database, archived, gone), True))
-        site.leader = first = site.new_machine()
-        words = ["pgregent", "init", "--no-start", "--from-backup", site.repository.option(first), "--from-stanza", stanza]
-        words += site.variation.address_options()
-        # A user may not remember the version. The command then has to find its programs, or to name it.
-        if site.variation.s3 or not (command := first.type(*words)).ok:
-            if not site.variation.s3 and str(major) not in command.output:
-                raise Violation(f"init --from-backup failed, and does not name PostgreSQL {major}")
-            first.must(*words, "--bin-dir", commands.programs_of(major))
-        site.start_first_node(first)
+        site.name, site.leader = "main", site.new_machine()
+        self.init_from_backup(site.leader, stanza, major, names_stanza)
+        site.start_first_node(site.leader)
         site.switches, site.undo_offered, site.recoverable_since = [], False, {}
         self.judge.settle()
         site.add_other_nodes()
         self.judge.settle()
         return True
+
+    def init_from_backup(self, host: Host, stanza: str, major: int, names_stanza: bool) -> None:
+        """A user may not remember the stanza or the version. The command then has to find them, or to name them."""
+        site = self.site
+        words = ["pgregent", "init", "--no-start", "--from-backup", site.repository.option(host), *site.address_options()]
+        programs = ["--bin-dir", commands.programs_of(major)]
+        if not names_stanza:
+            if (command := host.type(*words, *programs)).ok:
+                return
+            if "--from-stanza" not in command.output:
+                raise Violation(f"init --from-backup failed, and does not ask for the stanza: {command.output[-500:]}")
+        words += ["--from-stanza", stanza]
+        if site.variation.s3 or not (command := host.type(*words)).ok:
+            if not site.variation.s3 and str(major) not in command.output:
+                raise Violation(f"init --from-backup failed, and does not name PostgreSQL {major}")
+            host.must(*words, *programs)
 
     # ---- the repository ----
 
@@ -395,7 +418,7 @@ class Life(mistakes.Mistakes):
         fault()
         site.repository_fault_until = site.step + self.rng.randint(1, 4)
         # A reload makes the agents check the repository at once.
-        site.any_node().type("pgregentctl", "reload", "main", "--force")
+        site.any_node().type("pgregentctl", "reload", site.name, "--force")
         # pgBackRest would try to reach an S3 server for two minutes.
         if not site.variation.s3:
             site.leader.type("pgregentctl", "backup", "now")
@@ -427,7 +450,7 @@ class Life(mistakes.Mistakes):
             self.note(f"{host.name} mounts the repository at {site.repository.place}")
             site.repository.mount(host)
             host.shell(f"umount --lazy {old}; sed -i 's|{old}$|{site.repository.place}|' {CONFIG}")
-        site.any_node().type("pgregentctl", "reload", "main", "--force")
+        site.any_node().type("pgregentctl", "reload", site.name, "--force")
         self.judge.settle()
         return True
 
@@ -439,7 +462,7 @@ class Life(mistakes.Mistakes):
         for edit in (f"s|^backup:$|&\\n  retention: {typo}|", f"/^  retention: {typo}$/d"):
             for host in site.data_nodes():
                 host.shell(f"sed -i '{edit}' {CONFIG}")
-            site.any_node().type("pgregentctl", "reload", "main", "--force")
+            site.any_node().type("pgregentctl", "reload", site.name, "--force")
             site.leader.type("pgregentctl", "backup", "now", "--type", "full")
         self.judge.settle()
         return True

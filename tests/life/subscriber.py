@@ -1,5 +1,8 @@
 """A PostgreSQL outside of the cluster that subscribes to the journal through a permanent logical slot."""
+import json
 import time
+
+import yaml
 
 from life.application import DATABASE
 from life.hosts import Host
@@ -23,6 +26,12 @@ class Subscriber:
     @property
     def slot(self) -> str:
         return f"journal{self.slots}"
+
+    def define_slot(self, node: Host) -> None:
+        """It replaces the earlier ones. Other slots, such as that of a second site, stay."""
+        slot = json.dumps({"type": "logical", "database": DATABASE, "plugin": "pgoutput"})
+        earlier = [name for name in yaml.safe_load(node.look("show-config")).get("slots", {}) if name.startswith("journal") and name != self.slot]
+        node.must("pgregentctl", "edit-config", "--force", "--quiet", f"--set=slots.{self.slot}={slot}", *[f"--set=slots.{n}=null" for n in earlier])
 
     def type(self, query: str) -> None:
         self.host.transcript.add(f'{self.host.name}$ psql -c "{query}"')

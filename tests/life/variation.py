@@ -4,7 +4,6 @@ import random
 from dataclasses import dataclass, fields, replace
 
 from features.backup_rig import fetched
-from features.one_address import VIP
 from features.pg_upgrade_rig import programs_of
 
 
@@ -26,6 +25,9 @@ class Variation:
     protect_commits: bool = False
     one_address: bool = False  # init --pooler --vip, instead of a pooler section in each node's file
     fast_failover: str = ""
+    nodes: int = 3
+    second_site_nodes: int = 0
+    shared_repository: bool = False  # of both sites
     majors: tuple[int, ...] = (15, 17)  # the first version, and those that upgrades go to
 
     @staticmethod
@@ -42,8 +44,11 @@ class Variation:
         """PostgreSQL 13 has no module for protect_commits."""
         return replace(self, fast_failover=fast_failover, protect_commits=self.majors[0] >= 14)
 
-    def address_options(self) -> list[str]:
-        return ["--pooler", "--vip", VIP] if self.one_address else []
+    def with_second_site(self, rng: random.Random) -> "Variation":
+        """Each machine costs processor time, so the sites are small. A short lease needs three nodes."""
+        nodes = 3 if self.fast_failover or self.witness else rng.choice([2, 3])
+        return replace(self, nodes=nodes, second_site_nodes=2, shared_repository=rng.random() < 0.6,
+                       subscriber=self.subscriber or rng.random() < 0.65)
 
     def path(self) -> list[str]:
         return [] if self.oldest_pgbackrest else [os.path.dirname(fetched("pgbackrest-newest", "usr/bin/pgbackrest"))]
@@ -57,4 +62,5 @@ class Variation:
     def __str__(self) -> str:
         chosen = [f.name for f in fields(self) if getattr(self, f.name) is True]
         chosen += [f"fast_failover {self.fast_failover}"] * bool(self.fast_failover)
+        chosen += [f"sites of {self.nodes} and {self.second_site_nodes} nodes"] * bool(self.second_site_nodes)
         return ", ".join([f"PostgreSQL {self.majors[0]}", self.file_system] + chosen)
