@@ -219,9 +219,9 @@ dist: ## the source of the last commit, as build/pgregent-VERSION.tar.gz
 	@echo build/pgregent-$(VERSION).tar.gz
 
 site: ## the manual as a static site with navigation and search, in build/site
-	@tests/deps-install.sh mkdocs
+	@tests/deps-install.sh mkdocs mkdocs-material
 	@PYTHONDONTWRITEBYTECODE=1 mkdocs build --quiet --strict --config-file conf/site/mkdocs.yml
-	@echo "open build/site/index.html"
+	@echo "open build/site/index.html; the search works only when a web server serves that directory"
 
 clean: ## remove build/
 	rm -rf build
