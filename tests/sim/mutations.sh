@@ -66,7 +66,8 @@ vip: a dead link does not count (V30) | worker/ha/lease/vip_lease.c | if (link_f
 vip: a dead pooler does not count (V30) | worker/ha/lease/vip_lease.c | || pooler_fails || | ||
 vip: a leader that cannot serve passes no lease on (V30) | worker/ha/lease/vip_lease.c | (takes || passes_on) && | takes &&
 vip: a replica makes no promise (V30) | worker/ha/lease/vip_lease.c | return promises ? | return false ?
-vip: an election in the DCS moves the address | worker/ha/lease/vip_lease.c | heard_holder_ms(t) + key->short_ms / 2 | 0
+vip: a stall of the worker moves the address | worker/ha/lease/vip_lease.c | heard_holder_ms(t) + key->short_ms / 2 | 0
+vip: the loss of the leader moves the address from a replica | worker/ha/lease/vip_lease.c | (f->pooler_runs ? f->set->ttl_ms : 0) | 0
 vip: the leader does not give way (X275) | worker/ha/outage/unfit_leader.c | i = 0; s->v->service.lacks_vip && | i = 0; false &&
 vip: the leader gives way to a member without the address (X275) | worker/ha/outage/unfit_leader.c | if (m->vip_offer != VIP_OFFER_READY || | if (false ||
 vip: a standby without the address races like any other (X276) | worker/ha/election/race.c | i = 0; s->v->service.lacks_vip && | i = 0; false &&

@@ -1,4 +1,5 @@
 """The virtual IP is where clients are served, and on one machine only, in clusters of pgregent init."""
+import base64
 import json
 import shutil
 import subprocess
@@ -9,7 +10,7 @@ import pytest
 from basics.util import wait_until
 from features.one_address import VIP, AddressLog, Application, holders, install_authorities, printed_string, wait_holder
 from features.short_lease import wait_short_lease
-from namespaces.machines import create_application, machines_on_bridge, wait_cluster
+from namespaces.machines import CONFIG, create_application, etcdctl, machines_on_bridge, wait_cluster
 from namespaces.own_network import ip
 
 pytestmark = pytest.mark.root
@@ -124,6 +125,19 @@ def test_a_new_worker_removes_an_address_that_is_not_its_own(machines):
     leader.ok("pkill", "-KILL", "-x", "pgregent-worker")
     wait_until(lambda: leader not in holders(machines), 30, "the fenced leader removes the address", every=0.2)
     wait_other_holder(machines, leader)
+
+
+def test_a_kernel_that_refuses_the_address_is_a_fault_of_its_machine(machines):
+    machines[0].ok("ip", "address", "add", "fd00:78::1/64", "dev", "eth0", "nodad")
+    machines[0].ok("pgregent", "init", "--vip", "fd00:78::100", "vip.interface=eth0", "--no-start")
+    machines[0].ok("sh", "-c", "echo 1 >/proc/sys/net/ipv6/conf/eth0/disable_ipv6")
+    machines[0].start("pgregent", CONFIG)
+    wait_cluster(machines[:1])
+
+    def member_key():
+        return base64.b64decode(etcdctl(machines[0], "get", "/service/main/members/node1")["kvs"][0]["value"])
+    wait_until(lambda: json.loads(member_key()).get("vip") == "fails", BOUND, member_key, every=1)
+    assert "could not add" in conditions(machines[0])["vip_fails", "node1"]
 
 
 def neighbour():

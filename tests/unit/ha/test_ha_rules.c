@@ -178,6 +178,16 @@ static void sorts_unchecked(struct fx *f)
 	peers_level(f);
 	f->v.service.collation = COLLATION_IN_DOUBT;
 }
+static void lacks_vip_alone(struct fx *f)
+{
+	peers_level(f);
+	f->v.service.lacks_vip = true;
+}
+static void lacks_vip(struct fx *f)
+{
+	lacks_vip_alone(f);
+	f->c.members[1].vip_offer = VIP_OFFER_READY;
+}
 static void peer_ahead_sorts_differently(struct fx *f)
 {
 	fx_peer(f, "c", 5000);
@@ -1441,6 +1451,10 @@ static const struct row rows[] = {
 		HA_ACQUIRE, 0, VERDICT_HOLD, "promoted self" },
 	{ "X204 collations unchecked", "", LOCK_NONE, 'R', sorts_unchecked, "X204", QUIET,
 		VERDICT_NONE, "may sort text differently" },
+	{ "X276 another standby offers the virtual IP", "", LOCK_NONE, 'R', lacks_vip, "X276",
+		QUIET, VERDICT_NONE, "cannot serve the virtual IP" },
+	{ "X276 no standby offers it", "", LOCK_NONE, 'R', lacks_vip_alone, "G5", HA_ACQUIRE, 0,
+		VERDICT_HOLD, "promoted self" },
 	{ "X240 such a peer is ahead", "", LOCK_NONE, 'R', peer_ahead_sorts_differently, "G5",
 		HA_ACQUIRE, 0, VERDICT_HOLD, "promoted self" },
 	{ "X240 the leader refuses a switchover", "a", LOCK_HELD, 'P', switch_to_other_collation,

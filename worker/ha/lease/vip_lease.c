@@ -10,6 +10,7 @@
 #define RENEWALS       4   /* in one lifetime of the address */
 #define SHORT_RENEWALS 3   /* in the time of a replica's promise */
 #define REST_PROMISES  20  /* after a promise has cost the address, as for the short lease */
+#define DOUBLINGS_MAX  8
 #define AGAIN_MS       200 /* after a write or a removal that failed */
 /* The intervals in which the interface is checked: by the holder, which also announces the address
  * then, by other members, and while it is unusable. */
@@ -95,6 +96,13 @@ static bool pooler_serves(const struct vip_facts *f)
 	       (f->pooler_runs && (f->pooler_reaches_primary || !primary_runs));
 }
 
+/* If the leader's machine is lost, no pooler reaches it, but the member keys show that only later.
+ * So the clients keep waiting at this pooler until that leader's key must have expired. */
+static int64_t pooler_grace_ms(const struct vip_facts *f)
+{
+	return POOLER_GRACE_MS + (f->pooler_runs ? f->set->ttl_ms : 0);
+}
+
 /* An address that is in use does not withdraw the offer: every member would find the same. */
 static void observe_offer(struct turn *t)
 {
@@ -106,7 +114,7 @@ static void observe_offer(struct turn *t)
 		l->pooler_failed_ms = t->now_ms;
 	bool link_fails = l->link_failed_ms != 0 && is_due(t, l->link_failed_ms + LINK_GRACE_MS);
 	bool pooler_fails =
-		l->pooler_failed_ms != 0 && is_due(t, l->pooler_failed_ms + POOLER_GRACE_MS);
+		l->pooler_failed_ms != 0 && is_due(t, l->pooler_failed_ms + pooler_grace_ms(f));
 	if (link_fails || pooler_fails || f->listener == VIP_LISTENS_ELSEWHERE)
 		l->offer = VIP_OFFER_FAILS;
 	else if (f->withdraws || f->listener != VIP_LISTENS || !l->inspected)
@@ -225,6 +233,16 @@ static int64_t promise_ms(struct turn *t)
 	return promises ? short_lease_ms(t->f->set) : 0;
 }
 
+/* etcd drops requests during its elections, so a promise must leave time for a second one. The
+ * timeout doubles, because the DCS may only be slow. */
+static int64_t write_timeout_ms(const struct turn *t)
+{
+	int64_t short_ms = t->f->follows_pooler ? short_lease_ms(t->f->set) : 0;
+	int64_t timeout_ms =
+		short_ms != 0 ? short_lease_usable_ms(short_ms) / 2 << t->l->failures : 0;
+	return timeout_ms < t->f->set->retry_timeout_ms ? timeout_ms : 0;
+}
+
 /* A write may take effect without a response. So its promise binds from now on, and after ttl was
  * lowered its lease still covers the lifetime that the address has. */
 static void write_key(struct turn *t, bool releases)
@@ -245,13 +263,10 @@ static void write_key(struct turn *t, bool releases)
 	l->sent_ms = t->now_ms;
 	l->sent_until_ms = t->now_ms + lease_ms;
 	t->plan.key = l->sent;
-	if (l->sent.short_ms == 0)
-		return;
-	/* etcd drops requests during its elections, so there must be time for a second one. */
-	int64_t usable_ms = short_lease_usable_ms(l->sent.short_ms);
-	t->plan.write_timeout_ms = usable_ms / 2;
-	l->promised_ms =
-		min64(l->promised_ms != 0 ? l->promised_ms : INT64_MAX, t->now_ms + usable_ms);
+	t->plan.write_timeout_ms = write_timeout_ms(t);
+	if (l->sent.short_ms != 0)
+		l->promised_ms = min64(l->promised_ms != 0 ? l->promised_ms : INT64_MAX,
+			t->now_ms + short_lease_usable_ms(l->sent.short_ms));
 }
 
 void vip_take_outcome(struct vip_lease *l, int64_t version, int64_t now_ms)
@@ -259,6 +274,7 @@ void vip_take_outcome(struct vip_lease *l, int64_t version, int64_t now_ms)
 	l->writing = false;
 	l->version = l->releasing ? 0 : version;
 	l->write_ms = now_ms + AGAIN_MS;
+	l->failures = version != 0 ? 0 : l->failures + (l->failures < DOUBLINGS_MAX);
 	if (l->version == 0)
 		return;
 	int64_t usable_ms = l->sent.short_ms != 0 ? short_lease_usable_ms(l->sent.short_ms) : 0;
@@ -408,7 +424,8 @@ static bool key_is_free(struct turn *t)
 	const struct member *leader = cluster_leader_peek(f->c);
 	if (leads(t))
 		return f->c->vip.released || is_due(t, lease_end_ms(t));
-	if (!f->c->vip.released || leader == NULL || t->l->offer != VIP_OFFER_READY)
+	if (!f->c->vip.released || leader == NULL || t->l->offer != VIP_OFFER_READY ||
+		!pooler_serves(f))
 		return false;
 	return leader->vip_offer == VIP_OFFER_FAILS ||
 	       is_due(t, max64(t->l->seen_ms, t->l->leader_ms) + LEADER_FIRST_MS);

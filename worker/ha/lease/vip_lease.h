@@ -68,6 +68,7 @@ struct vip_lease {
 	int64_t version;  /* of the last one, if that succeeded and held the lease; else 0 */
 	int64_t until_ms; /* the end of this member's lease; 0 = it has none */
 	bool writing, releasing;
+	int failures; /* in a row */
 	struct vip_key sent;
 	int64_t sent_ms, sent_until_ms, write_ms; /* write_ms: when the next one is due */
 	int64_t promised_ms;   /* when a replica must remove the address; 0 = it made no promise */

@@ -17,11 +17,17 @@
 #define WORKER_FD 3
 #define CALL_MS	  200 /* of the margin, for the system call that sets the lifetime */
 
+/* The worker takes a failure of VIP_ASK for a fault of this machine. So a kernel that has refused
+ * the address is reported there too, and gets another try after this time. */
+#define REFUSAL_MS 60000
+
 struct program {
 	struct loop loop;
 	struct ipc_rx rx;
 	struct msg_vip last; /* the last order that set the address */
 	struct loop_timer expiry;
+	struct err refusal;
+	int64_t refused_until_ms;
 };
 
 static enum err_code check_capabilities(struct err *err)
@@ -56,8 +62,12 @@ static enum err_code set(
 		(neighbours_check_link(a, err) != ERR_OK || neighbours_probe(a, err) != ERR_OK))
 		return err->code;
 	int64_t lifetime_s = vip_lifetime_s(order->until_ms - clock_boot_ms());
-	if (lifetime_s > 0 && address_set(a, (unsigned)lifetime_s, err) != ERR_OK)
+	if (lifetime_s > 0 && address_set(a, (unsigned)lifetime_s, err) != ERR_OK) {
+		p->refusal = *err;
+		p->refused_until_ms = clock_boot_ms() + REFUSAL_MS;
 		return err->code;
+	}
+	p->refused_until_ms = 0;
 	/* The lifetime counts from the system call, which may have been delayed. */
 	if (lifetime_s <= 0 ||
 		vip_lifetime_s(order->until_ms + CALL_MS - clock_boot_ms()) < lifetime_s)
@@ -79,6 +89,10 @@ static enum err_code carry_out(
 		rc = check_capabilities(err);
 	if (rc == ERR_OK && order->op == VIP_SET)
 		rc = set(p, order, a, err);
+	if (rc == ERR_OK && clock_boot_ms() < p->refused_until_ms) {
+		*err = p->refusal;
+		return err->code;
+	}
 	if (rc == ERR_OK)
 		rc = neighbours_check_link(a, err);
 	return rc == ERR_OK && a->present && order->op != VIP_ASK ? neighbours_announce(a, err)
