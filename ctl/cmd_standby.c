@@ -82,7 +82,8 @@ static const json_t *responsive(struct ctl *c, const struct view *v)
 }
 
 /* A lost site that returns promotes a member too. pg_rewind and the WAL archive cannot tell two
- * timelines with the same ID apart, so the next IDs are left to that site. */
+ * timelines with the same ID apart, so the next IDs are left to that site. It may also be
+ * promoted in this way at the same time, so the site whose name sorts first skips twice as many. */
 static int64_t timeline_after_lost_site(const struct view *v, const json_t *other_site)
 {
 	int64_t highest = json_path_int(other_site, "timeline");
@@ -95,7 +96,8 @@ static int64_t timeline_after_lost_site(const struct view *v, const json_t *othe
 		int64_t timeline = json_path_int(m, "timeline");
 		highest = timeline > highest && timeline <= UINT32_MAX ? timeline : highest;
 	}
-	return highest + LOST_SITE_TIMELINES + 1;
+	bool sorts_first = strcmp(v->scope, member_str(other_site, "name")) < 0;
+	return highest + (sorts_first ? 2 : 1) * LOST_SITE_TIMELINES + 1;
 }
 
 static void send_patch(const struct role_change *r, const struct view *v, json_t *standby)

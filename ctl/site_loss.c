@@ -18,6 +18,7 @@ struct lineage {
 	struct history_row *rows; /* owned */
 	unsigned count;
 	uint64_t parting; /* of a member: where its WAL leaves the other site's */
+	bool twin;	  /* its timeline has the ID of the other site's, and other WAL */
 };
 
 static void lineage_done(struct lineage *l)
@@ -68,6 +69,11 @@ static void measure_members(const json_t *tree, const struct view *v, const stru
 		if (lineage_read(tree, site_member_address(m, port), &l))
 			l.parting = history_parting(l.rows, l.count, l.end.timeline, other->rows,
 				other->count, other->end.timeline);
+		/* A promotion whose timeline the other site had followed would have left one of
+		 * them a standby cluster. So each has begun a timeline of its own under this ID. */
+		l.twin = l.parting == UINT64_MAX && l.count > 0;
+		if (l.twin)
+			l.parting = l.rows[l.count - 1].lsn;
 		l.parting = l.parting < other->end.lsn ? l.parting : other->end.lsn;
 		if (l.parting == 0) {
 			buf_adds(out_unknown, out_unknown->len > 0 ? ", " : "");
@@ -181,6 +187,11 @@ void site_loss_print(const json_t *tree, const struct view *v, const char *name,
 			(long long)timeline_at_parting(&own));
 		print_since(tree, &own, &other, name);
 	}
+	if (own.twin)
+		printf("Warning: both sites have begun a timeline %lld, which pg_rewind cannot "
+		       "tell apart. "
+		       "After the demotion, run pgregentctl reinit for each member.\n",
+			(long long)own.end.timeline);
 	if (unknown.len > 0)
 		printf("Warning: could not ask %s, which may lose more.\n", buf_str(&unknown));
 }

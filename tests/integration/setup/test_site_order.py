@@ -235,3 +235,19 @@ def test_the_site_that_was_promoted_last_is_lost_too(work):
             wait_until(lambda: "rule=X261" in second.logged(), 120, lambda: status(second), every=1)
         assert re.search(DISCARDS, second.ok("pgregentctl", "demote-cluster", "--force"))
         wait_rows([second], "1,3")
+
+
+def test_edit_config_promotes_onto_the_same_timeline(work):
+    with machines_on_bridge(work, 2) as (first, second):
+        link_sites([first], second)
+        first.ok("pgregentctl", "demote-cluster", "--force")
+        cut(second, True)
+        for n, m in ((2, first), (3, second)):
+            m.ok("pgregentctl", "edit-config", "--force", "--set", "standby_cluster=null")
+            wait_until(lambda: ask(m, f"INSERT INTO t VALUES ({n}) RETURNING n") == str(n), 90, lambda: status(m), every=0.5)
+        cut(second, False)
+        for m in (first, second):
+            wait_condition(m, "site_superseded")
+            wait_until(lambda: m.members().get(m.name) == ("Replica", "running"), 90, lambda: status(m), every=1)
+        said = first.run("pgregentctl", "demote-cluster", "--discard-commits", stdin="n\n").stdout
+        assert re.search(DISCARDS, said) and "both sites have begun a timeline 2" in said, said
