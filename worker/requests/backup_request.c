@@ -238,13 +238,23 @@ static void show(struct requests *rq, uint64_t id)
 			"position", (json_int_t)(f->valid ? pg_sql_position(f) : 0)));
 }
 
+/* The restored data would get no primary at a superseded site (X261). */
+static void find_obstacle(const struct requests *rq, char out[static OP_TEXT_BYTES])
+{
+	restore_obstacle(rq->store->c, &rq->g->set, out);
+	if (out[0] == '\0' && site_is_superseded(&rq->g->set, &rq->server->site.other))
+		snprintf(out, OP_TEXT_BYTES, "%s",
+			"this site may have no primary, because the other site was promoted: "
+			"pgregentctl status shows the ways out");
+}
+
 /* The restore that the body describes, with this member to lead. False: the request was refused. */
 static bool describe(struct requests *rq, uint64_t id, const json_t *body, struct restore *out)
 {
 	const struct cluster *c = rq->store->c;
 	const struct restore *last = restore_peek(c);
 	char why[OP_TEXT_BYTES];
-	restore_obstacle(c, &rq->g->set, why);
+	find_obstacle(rq, why);
 	if (why[0] != '\0') {
 		refuse(rq, id, 409, why);
 		return false;
@@ -302,7 +312,7 @@ static void confirm(struct requests *rq, uint64_t id, struct restore r)
 {
 	const struct cluster *c = rq->store->c;
 	char why[OP_TEXT_BYTES];
-	restore_obstacle(c, &rq->g->set, why);
+	find_obstacle(rq, why);
 	for (unsigned i = 0; why[0] == '\0' && i < c->member_count; i++) {
 		if (part_of(c, &c->members[i]) == RESTORE_PART_NONE)
 			snprintf(why, sizeof(why),

@@ -8,7 +8,8 @@ import threading
 import psycopg2
 import pytest
 
-from basics.util import give_to_pg_user, wait_until
+from basics.util import BUILD, give_to_pg_user, wait_until
+from members.released import BUILT, install, require_release
 from namespaces.machines import CONFIG, create_application, insert, machines_on_bridge, token_in, wait_cluster
 from namespaces.own_network import ip
 
@@ -48,7 +49,7 @@ def wait_no_site_condition(m):
     wait_until(lambda: not re.search("condition=(site_superseded|two_primary_sites)", status(m)), 60, lambda: status(m), every=1)
 
 
-def link_sites(first, second, *options):
+def link_sites(first, second, *options, reports=True):
     token = first[0].init_cluster(*options)
     wait_cluster(first[:1])
     first[0].ok("pgregentctl", "edit-config", "--force", "-s", "ttl=30", "-s", "retry_timeout=10", "-s", "loop_wait=2")
@@ -58,6 +59,8 @@ def link_sites(first, second, *options):
     second.init_cluster("--standby-of", token_in(first[0].ok("pgregent", "token")))
     commit(first, 1)
     wait_rows([second], "1")
+    if not reports:
+        return
     wait_until(lambda: other_site(second).get("role") == "primary" and other_site(first[0]).get("role") == "standby_leader", 60,
                lambda: f"both sites report: {other_site(second)} {other_site(first[0])}", every=1)
 
@@ -180,6 +183,8 @@ def test_a_cut_heals_and_the_last_promotion_is_given_up(work, backups):
         wait_condition(first, "site_superseded")
         wait_condition(second, "two_primary_sites")
         wait_rows([first], "1,2")
+        if backups:
+            assert "may have no primary" in first.run("pgregentctl", "restore", "--to", "latest", "--force").stderr
 
         assert re.search(DISCARDS, second.ok("pgregentctl", "demote-cluster", "--force", "--discard-commits"))
         commit([first], 4)
@@ -251,3 +256,31 @@ def test_edit_config_promotes_onto_the_same_timeline(work):
             wait_until(lambda: m.members().get(m.name) == ("Replica", "running"), 90, lambda: status(m), every=1)
         said = first.run("pgregentctl", "demote-cluster", "--discard-commits", stdin="n\n").stdout
         assert re.search(DISCARDS, said) and "both sites have begun a timeline 2" in said, said
+
+
+def test_a_site_of_the_last_release_stops_writing_after_its_upgrade(work):
+    require_release("3bb1fa84")
+    with machines_on_bridge(work, 2) as (first, second):
+        programs = first.disk + "/var/lib/programs"
+        os.mkdir(programs)
+        install(f"{BUILT}/3bb1fa84/build/release", programs)
+        first.env["PATH"] = "/var/lib/programs:" + first.env["PATH"]
+        link_sites([first], second, reports=False)
+        wait_until(lambda: other_site(second).get("old_release"), 60, lambda: str(other_site(second)), every=1)
+        cut(second, True)
+        second.ok("pgregentctl", "promote-cluster", "--force")
+        cut(second, False)
+        commit([second], 2)
+        refused = second.run("pgregentctl", "demote-cluster", "--force")
+        assert "--discard-commits" in refused.stderr and re.search(DISCARDS, refused.stdout), refused
+
+        # The second upgrade replaces a pgregent-store that is asking the other site.
+        for _ in range(2):
+            install(BUILD, programs)
+            wait_until(lambda: first.run("pgregentctl", "upgrade").returncode == 0, 90, "the agent is upgraded", every=1)
+            wait_condition(first, "site_superseded")
+            wait_until(lambda: first.members().get(first.name) == ("Replica", "running"), 90, lambda: status(first), every=1)
+        assert "supervisor: store exited" not in first.logged()
+        assert insert([second], 3)
+        first.ok("pgregentctl", "demote-cluster", "--force")
+        wait_rows([first], "1,2,3")

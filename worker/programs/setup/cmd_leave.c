@@ -382,6 +382,7 @@ static enum err_code remove_site(json_t *registry, void *name, struct err *err)
 	if (!str_eq(json_path_str(registry, "site.scope"), name))
 		return ERR_OK;
 	json_object_del(registry, "site");
+	json_object_del(registry, "site_order");
 	json_object_set_new(registry, "former_site", json_string(name));
 	settings_count_change(registry);
 	return ERR_OK;

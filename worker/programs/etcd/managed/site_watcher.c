@@ -29,6 +29,7 @@ struct watcher {
 	json_t *registry;
 	pid_t askers[REGISTRY_NODES_MAX]; /* 0 = none */
 	int64_t began_ms, save_ms;
+	int64_t saved_rank;	/* of the other site */
 	int64_t asked_ms, rank; /* as in the worker's file when the round began */
 	bool answer_due;	/* the worker waits for the end of this round */
 };
@@ -138,14 +139,17 @@ static void watch_step(struct watcher *w)
 
 /* ---- the copy that outlasts a reboot ---- */
 
-/* Boot times mean nothing after a reboot, so they are left out. */
+/* Boot times mean nothing after a reboot, so they are left out. A promotion is saved with the next
+ * round, because this site may have no DCS in which to register it. */
 static void save_reports(struct watcher *w)
 {
 	json_auto_t *heard = site_reports_read(w->n, w->registry);
 	json_t *nodes = json_object_get(heard, "nodes"), *report;
 	const char *key;
-	if (json_object_size(nodes) == 0)
+	int64_t rank = site_rank(site_order_decode(json_object_get(heard, "other")));
+	if (json_object_size(nodes) == 0 || (rank == w->saved_rank && clock_boot_ms() < w->save_ms))
 		return;
+	w->saved_rank = rank;
 	json_object_foreach(nodes, key, report)
 	{
 		json_object_del(report, "heard_ms");
@@ -182,8 +186,9 @@ static void watch(struct node *n, int parent_fd)
 		json_object_get(w.registry, "site") != NULL && !wait_readable(&pause, parent_fd);
 		pause = wait_begin(w.answer_due ? BUSY_LOOK_MS : LOOK_MS, 0)) {
 		alive_say(ALIVE_S);
+		int64_t began_ms = w.began_ms;
 		watch_step(&w);
-		if (clock_boot_ms() >= w.save_ms && !w.answer_due)
+		if (w.began_ms != began_ms && !w.answer_due)
 			save_reports(&w);
 	}
 }
