@@ -312,7 +312,9 @@ static void change_role(struct role_change *r, const struct args *a, json_t *sta
 	source_read(r->c, scope, &v);
 	read_other_site(r, &v);
 	refuse_needless(r, &v);
-	put_copy(old_leader, sizeof(old_leader), v.leader);
+	/* At a superseded site the leader key may still name a member that has not returned. */
+	put_copy(old_leader, sizeof(old_leader),
+		other_site_supersedes(r->other_site) ? "" : v.leader);
 	operations_ask(&v, r->c->command, NULL);
 	printf("Current cluster topology\n");
 	members_print(&v, TABLE_PRETTY, false, false);
@@ -332,7 +334,11 @@ static void change_role(struct role_change *r, const struct args *a, json_t *sta
 		refuse_needless(r, &v);
 		check_other_site(r, &v);
 	}
-	r->members_before = json_incref(json_object_get(v.doc, "members"));
+	/* After an interrupted run of this command, the leader may have its new timeline already.
+	 */
+	if (v.leader[0] == '\0' ||
+		json_object_size(json_object_get(v.config, "standby_cluster")) > 0)
+		r->members_before = json_incref(json_object_get(v.doc, "members"));
 	send_patch(r, &v, standby);
 	/* A stop or a promotion is awaited without a bound, as in Patroni. */
 	int64_t at_us = clock_monotonic_us();
