@@ -143,6 +143,10 @@ void cmd_reinit(struct ctl *c, const struct args *a)
 {
 	struct choice ch;
 	enum progress at[LIMIT_MEMBERS] = { REINIT_OFF };
+	if (args_has(a, "from-remote")) {
+		cmd_rebuild(c, a);
+		return;
+	}
 	choice_make(c, a, a->words + 1, a->word_count - 1, "replica", true, &ch);
 	choice_ask_table(c, &ch);
 	if (ch.count > 0)

@@ -10,6 +10,7 @@
 #include "ctl/ctl.h"
 #include "ctl/operations.h"
 #include "ctl/other_site.h"
+#include "ctl/role_change_loss.h"
 
 #define PATCH_WAIT_MS	    40000
 #define STATUS_WAIT_MS	    5000
@@ -319,6 +320,7 @@ static void change_role(struct role_change *r, const struct args *a, json_t *sta
 	printf("Current cluster topology\n");
 	members_print(&v, TABLE_PRETTY, false, false);
 	check_other_site(r, &v);
+	role_change_print_loss(r->c, &v, r->demote);
 	if (!r->demote)
 		printf("If no member wins the leader race within ttl, this command fails over to "
 		       "the member with the most WAL.\n");

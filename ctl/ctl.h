@@ -189,6 +189,7 @@ void restart_check_version(const char *text); /* ends the run for a bad --pg-ver
 void cmd_restart_rolling(struct ctl *c, const struct args *a);
 void cmd_reload(struct ctl *c, const struct args *a);
 void cmd_reinit(struct ctl *c, const struct args *a);
+void cmd_rebuild(struct ctl *c, const struct args *a); /* reinit --from-remote */
 void cmd_flush(struct ctl *c, const struct args *a);
 void cmd_history(struct ctl *c, const struct args *a);
 void cmd_dsn(struct ctl *c, const struct args *a);

@@ -115,6 +115,8 @@ static const struct opt restart_opts[] = { GROUP, FORCE, ROLE,
 static const struct opt member_opts[] = { GROUP, FORCE, ROLE, HELP, END };
 static const struct opt reinit_opts[] = { GROUP, FORCE,
 	{ 0, "from-leader", NULL, false, NULL, "Take the base backup from the leader" },
+	{ 0, "from-remote", NULL, false, NULL,
+		"In a standby cluster, copy the remote primary to all members" },
 	{ 0, "wait", NULL, false, NULL, "Wait until PostgreSQL runs again" }, HELP, END };
 static const struct opt query_opts[] = { GROUP, { 0, "format", NULL, true, NULL, "Output format" },
 	{ 'f', "file", NULL, true, NULL, "Execute the SQL commands from this file, - is stdin" },

@@ -64,7 +64,9 @@ static const struct {
 		"'10 minutes ago'. The old data is kept until --finish. Without options the state\n"
 		"of the restore is shown." },
 	{ "reinit",
-		"Deletes the member's data directory and clones it again from another member." },
+		"Deletes the member's data directory and clones it again from another member.\n"
+		"--from-remote builds a whole standby cluster again, after a restore or a major\n"
+		"upgrade of its remote primary." },
 	{ "health",
 		"Exits with 0 if the HTTP status is 200. CHECK is a health check of the REST API:\n"
 		"liveness (the default), readiness, primary, replica, ..." },

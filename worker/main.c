@@ -23,6 +23,7 @@
 #include "worker/server/health/receiver_check.h"
 #include "worker/server/health/repair.h"
 #include "worker/server/health/database_check.h"
+#include "worker/server/remote_primary.h"
 #include "worker/server/replay_conflicts.h"
 #include "worker/server/health/service_checks.h"
 #include "worker/server/site.h"
@@ -76,6 +77,7 @@ static void after_turn(struct loop *l, void *arg)
 	service_checks_follow(&w->server, explain_checked, &w->explain);
 	database_check_follow(&w->server, explain_checked, &w->explain);
 	receiver_check_follow(&w->server, explain_checked, &w->explain);
+	remote_primary_follow(&w->server, explain_checked, &w->explain);
 	replay_conflicts_follow(&w->server);
 	site_follow(&w->server);
 	etcd_nodes_follow(&w->etcd_nodes);

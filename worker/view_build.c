@@ -12,6 +12,7 @@
 #include "worker/server/health/repair.h"
 #include "worker/server/installed.h"
 #include "worker/server/health/service_checks.h"
+#include "worker/server/rebuild.h"
 #include "worker/server/slots/slots.h"
 #include "worker/server/task/task.h"
 #include "worker/server/upkeep.h"
@@ -79,6 +80,7 @@ static void view_pg(const struct server *srv, struct ha_view *v)
 	v->on_stop_called = srv->pg.on_stop_called;
 	v->rewind_check_result = srv->rewind_check_result;
 	v->rewind_twin = srv->rewind_twin;
+	v->rewind_restored = srv->rewind_restored;
 	v->rewind_fork = srv->rewind_fork;
 	v->rewind_check_again = srv->rewind_check_again;
 	v->local_history = srv->history;
@@ -137,6 +139,7 @@ void view_build(struct worker *w)
 	v->restore = *restore_facts_peek(srv);
 	view_pg(srv, v);
 	v->service.lacks_vip = vip_needs_other_leader(&w->vip);
+	v->rebuild_obstacle = rebuild_obstacle(srv);
 	v->never_managed = w->config.never_managed;
 	v->repair = repair_facts_peek(srv);
 	v->recovery_settings_differ = differs;

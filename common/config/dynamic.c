@@ -9,6 +9,7 @@
 #include "common/config/citus.h"
 #include "common/config/fast_failover.h"
 #include "common/config/quantity.h"
+#include "common/config/rebuild.h"
 #include "common/config/value.h"
 #include "common/core/log.h"
 #include "common/core/str.h"
@@ -313,6 +314,7 @@ static void standby_settings(const json_t *doc, struct settings *s)
 	copy_text(s->standby_port, sizeof(s->standby_port), json_object_get(sc, "port"));
 	copy_text(
 		s->standby_slot, sizeof(s->standby_slot), json_object_get(sc, "primary_slot_name"));
+	rebuild_settings(doc, s);
 }
 
 static void watchdog_settings(const json_t *local, struct settings *s)

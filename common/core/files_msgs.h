@@ -111,7 +111,8 @@ enum files_op {
 	/* arg = timeline of the server, max_bytes = highest number that is taken: files for those
 	 * that are missing in between (worker/programs/files/timelines.h). value = made. */
 	FILES_TIMELINES_HOLD,
-	/* arg = timeline: those that a promotion left which never came. value = removed. */
+	/* arg = timeline: those that a promotion left which never came. max_bytes = 1: also those
+	 * of a remote primary's restore. value = removed. */
 	FILES_TIMELINES_DROP,
 	/* bytes: struct files_wal_scan. Answer: the same struct, one slice of the WAL further. */
 	FILES_WAL_SCAN,

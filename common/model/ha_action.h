@@ -100,7 +100,7 @@ struct ha_follow {
 	char target[LIMIT_NAME]; /* a member, HA_TARGET_REMOTE, or "" = no upstream */
 };
 
-enum ha_reinit_cause { REINIT_DIVERGED = 1, REINIT_BROKEN, REINIT_ORDERED };
+enum ha_reinit_cause { REINIT_DIVERGED = 1, REINIT_BROKEN, REINIT_ORDERED, REINIT_REBUILD };
 
 /* The arguments of HA_TASK_START: a tagged union too. */
 struct ha_task_args {

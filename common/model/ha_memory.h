@@ -318,6 +318,7 @@ struct ha_rewind_memory {
 	/* Whether the cluster was last seen as a standby cluster. A replica uses this to detect the
 	 * cluster's promotion. */
 	bool in_standby_cluster;
+	bool remote_restored;	 /* the last check found a restore of the remote primary (X270) */
 	bool need_of_remote;	 /* REWIND_NEED was set while this was a standby cluster */
 	char source[LIMIT_NAME]; /* source server of the last pg_rewind; "" = not known */
 	/* When a member of a standby cluster takes data from the remote primary, it notes here the

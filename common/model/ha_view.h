@@ -207,6 +207,10 @@ struct ha_view {
 	/* The check found our timeline number begun twice: pg_rewind would see no difference (X43).
 	 */
 	bool rewind_twin;
+	bool rewind_restored; /* it found that a restore of the remote primary is the cause (X270)
+			       */
+	const char
+		*rebuild_obstacle; /* why this member cannot be cloned now; NULL = it can (X271) */
 	uint64_t rewind_fork; /* where the check saw the histories part; 0 = nowhere, not known */
 	bool rewind_check_again; /* TASK_REWIND ended: it does not agree with the check (X43) */
 	unsigned slots_to_copy;	 /* logical slots that HA_SYNC_SLOTS found to be copied from the

@@ -194,3 +194,16 @@ unsigned history_fill(const struct history_row *rows, unsigned count, int64_t tl
 	}
 	return n;
 }
+
+/* PostgreSQL copies the note to every later history file, and appends the rows after it. */
+int64_t history_last_restore(const char *history, int64_t latest)
+{
+	const char *note = NULL;
+	struct history_row row;
+	for (const char *at = history; (at = strstr(at, RESTORE_NOTE_START)) != NULL; at++)
+		note = at;
+	if (note == NULL)
+		return 0;
+	struct history_reader reader = { .text = note, .len = strlen(note) };
+	return history_next_row(&reader, &row) ? row.timeline : latest;
+}

@@ -6,6 +6,9 @@
 
 #include "common/model/cluster.h"
 
+/* Begins a comment in the history file of a timeline that pgregentctl restore has begun. */
+#define RESTORE_NOTE_START "# pgregent restore "
+
 /* Set text and len, and leave the rest zero. text need not end in a zero. */
 struct history_reader {
 	const char *text;
@@ -21,6 +24,9 @@ bool history_next_row(struct history_reader *r, struct history_row *out);
  * file). Of more than max rows the newest are kept. Returns the number of rows. text need not end
  * in a zero. */
 unsigned history_parse(const char *text, size_t len, struct history_row *rows, unsigned max);
+
+/* The timeline that the last pgregentctl restore began in the history of `latest`; 0 = none. */
+int64_t history_last_restore(const char *history, int64_t latest);
 
 /* A promotion passes over numbers that others took before. A history tells of them by rows of no
  * length: they end where the row before ended, or earlier. */

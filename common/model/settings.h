@@ -7,6 +7,7 @@
 
 #include "common/core/limits.h"
 #include "common/model/cluster.h"
+#include "common/model/rebuild_order.h"
 
 struct pg_slot;
 
@@ -61,6 +62,8 @@ struct settings {
 	bool standby_cluster;
 	int64_t site_promotion; /* see site.h */
 	char standby_host[LIMIT_URL], standby_port[LIMIT_PORTS], standby_slot[LIMIT_SLOT_NAME];
+	struct rebuild_order rebuild;
+	struct system_major majors[REBUILD_SYSTEMS_MAX];
 	/* Citus */
 	bool citus;
 	int citus_group; /* 0 = the coordinator */

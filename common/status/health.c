@@ -1,6 +1,7 @@
 /* The assessment of a status document: its conditions, whether the cluster accepts writes, and the
  * level. See assessment.h. */
 #include "common/status/assessment.h"
+#include "common/status/site_health.h"
 #include "common/status/status.h"
 #include "common/status/votes.h"
 
@@ -304,6 +305,7 @@ void status_assess(json_t *status)
 	votes_collect(status, a.leader);
 	obstacles_assess(&a);
 	failover_assess(&a, health);
+	json_object_set_new(health, "other_site", site_health_assess(a.leader));
 	enum entry_level level = json_array_size(conditions) > 0
 					 ? level_of(json_array_get(conditions, 0))
 					 : LEVEL_INFO;

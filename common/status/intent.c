@@ -106,6 +106,10 @@ enum cluster_command command_of_config(const json_t *before, const json_t *chang
 		return CMD_STOP_CLUSTER;
 	if (stops_a_member(before, change))
 		return CMD_STOP_MEMBER;
+	/* A whole configuration may still have an order that was carried out long ago. */
+	if (json_is_object(json_path(change, "standby_cluster.rebuild")) &&
+		json_object_size(json_object_get(change, "standby_cluster")) == 1)
+		return CMD_REBUILD;
 	return turns_on(before, change, "standby_cluster") ? CMD_DEMOTE_CLUSTER
 	       : turns_on(before, change, "pause")	   ? CMD_PAUSE
 							   : CMD_EDIT_CONFIG;

@@ -3,6 +3,7 @@
 
 #include "common/core/str.h"
 #include "common/ext/json.h"
+#include "common/model/managed.h"
 #include "common/status/catalogue.h"
 #include "ctl/backup/backup.h"
 
@@ -49,7 +50,10 @@ static void add_slot(const char *name, const char *type, const json_t *clients, 
 		add_client(client, out);
 	}
 	buf_adds(out, str_eq(type, "logical") ? ": its subscriber needs a new slot and snapshot\n"
-					      : ": its standby needs a new base backup\n");
+		      : str_starts(name, SITE_SLOT_PREFIX)
+			      ? ": that site keeps its data, and needs a new base backup: run "
+				"pgregentctl reinit CLUSTER --from-remote there\n"
+			      : ": its standby needs a new base backup\n");
 }
 
 void backup_print_consumers(struct ctl *c, const json_t *members, bool undo)

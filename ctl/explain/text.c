@@ -119,6 +119,20 @@ void text_print_condition(const json_t *status, const json_t *condition)
 	text_paragraph(COLOUR_BOLD, "  To do:", INDENT, member_str(condition, "hint"));
 }
 
+static void print_other_site(const json_t *site)
+{
+	AUTO(buf) text = BUF_INIT(2 * ENTRY_TEXT_BYTES);
+	int64_t received_us = status_time_us(json_object_get(site, "last_received"));
+	if (site == NULL)
+		return;
+	buf_adds(&text, member_str(site, "text"));
+	if (received_us != 0 && !json_is_true(json_object_get(site, "ok"))) {
+		buf_adds(&text, "; WAL last arrived at ");
+		text_add_time(&text, received_us, false);
+	}
+	text_paragraph(COLOUR_NONE, "Other site:", INDENT, buf_str(&text));
+}
+
 void text_print_health(const json_t *status)
 {
 	const json_t *health = json_object_get(status, "health");
@@ -141,6 +155,7 @@ void text_print_health(const json_t *status)
 		member_str(json_object_get(health, "data_loss"), "text"));
 	text_paragraph(COLOUR_NONE, "May fail:", INDENT,
 		member_str(json_object_get(health, "may_fail"), "text"));
+	print_other_site(json_object_get(health, "other_site"));
 }
 
 void text_print_json(const json_t *doc, bool one_line)

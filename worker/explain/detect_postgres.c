@@ -179,7 +179,7 @@ void detect_postgres(struct explain *ex)
 {
 	const struct server *srv = ex->server;
 	const struct pg_sql *f = &srv->probe.facts;
-	bool broken = detect_broken_replica(ex);
+	bool broken = detect_remote_replaced(ex) || detect_broken_replica(ex);
 	bool explained = broken || ex->g->mem->stop.done || detect_agent_waits(ex);
 	if (!broken && !srv->hang.pulse.lasting)
 		detect_queries_fail(ex);

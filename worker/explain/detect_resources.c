@@ -48,14 +48,12 @@ static void detect_slots(struct explain *ex)
 
 static void detect_lost_slots(struct explain *ex)
 {
-	const struct settings *set = &ex->g->set;
-	for (unsigned i = 0; slot_records_current(ex->server) && i < set->permanent_count; i++) {
-		const struct permanent_slot *p = &set->permanent[i];
-		const struct slot_record *lost = slot_records_lost_peek(ex->server, p->name);
-		if (lost != NULL)
-			condition_holds(&ex->conditions, CONDITION_SLOT_LOST, .slot = p->name,
-				.setting = p->plugin,
-				.reason = slot_loss_cause(lost, ex->store->c));
+	const struct slot_record *lost;
+	for (unsigned at = 0; (lost = slot_records_next_lost(ex->server, &at)) != NULL;) {
+		const struct permanent_slot *p = settings_permanent_peek(&ex->g->set, lost->name);
+		condition_holds(&ex->conditions, CONDITION_SLOT_LOST, .slot = lost->name,
+			.setting = p != NULL ? p->plugin : NULL,
+			.reason = slot_loss_cause(lost, ex->store->c));
 	}
 }
 

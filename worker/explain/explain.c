@@ -36,6 +36,7 @@ void explain_update(struct explain *ex)
 	if (!detect_pg_upgrade(ex) && !restoring)
 		detect_postgres(ex);
 	detect_service(ex);
+	detect_site_follows(ex);
 	detect_resources(ex);
 	detect_limits(ex);
 	detect_config(ex);

@@ -16,6 +16,7 @@
 #include "worker/requests/parts.h"
 #include "worker/server/installed.h"
 #include "worker/server/observe.h"
+#include "worker/server/remote_primary.h"
 #include "worker/server/task/progress.h"
 #include "worker/server/health/database_check.h"
 #include "worker/server/health/service_checks.h"
@@ -212,6 +213,7 @@ static json_t *member_report(const struct explain *ex)
 	vitals_report_failure(ex, json_object_get(out, "service_checks"));
 	vip_check_report(ex->vip_check, json_object_get(out, "service_checks"));
 	json_object_set_new(out, "etcd_nodes", etcd_nodes_describe(ex->etcd_nodes));
+	json_object_set_new(out, "site_replication", site_replication_describe(ex));
 	json_object_set_new(out, "pooler", pooler_describe(ex->server->pooler));
 	json_object_set_new(
 		out, "other_site", other_site_describe(&ex->g->set, &ex->server->site.other));
@@ -277,7 +279,8 @@ void report_facts_arrived(struct explain *ex)
 	if (ex->report_timer.at_ms != 0 && !ex->vitals.runs && !ex->server->probe.pending &&
 		!installed_checking(ex->server) && !service_checks_run(ex->server) &&
 		!database_check_ends_soon(ex->server) && !etcd_nodes_are_asked(ex->etcd_nodes) &&
-		!ex->store->write_test_due && !vip_check_runs(ex->vip_check))
+		!remote_primary_is_asked(ex->server) && !ex->store->write_test_due &&
+		!vip_check_runs(ex->vip_check))
 		respond_to_all(&ex->g->loop, ex);
 }
 
@@ -311,6 +314,7 @@ bool report_request(struct explain *ex, const struct ipc_msg *m)
 	service_checks_refresh(ex->server);
 	vip_check_refresh(ex->vip_check);
 	database_check_refresh(ex->server);
+	remote_primary_refresh(ex->server);
 	etcd_nodes_refresh(ex->etcd_nodes);
 	store_test_write(ex->server->store);
 	loop_timer_set(&ex->g->loop, &ex->report_timer, now_ms + QUERY_WAIT_MS, respond_to_all, ex);

@@ -68,6 +68,7 @@ static bool (*const cycle_rules[])(struct step *) = {
 	plan_requested_reinit,	  /* O */
 	rule_repair,		  /* X107, X108 */
 	rule_task_running,	  /* H */
+	rule_rebuild,		  /* X271, X272 */
 	rule_hung,		  /* X90 */
 	rule_unfit_leader,	  /* X196 */
 	rule_starting,		  /* I */
@@ -151,6 +152,7 @@ static bool (*const stage_rules[STAGE_COUNT])(struct step *) = {
 	[STAGE_RESUME_ACQUIRE] = stage_resume_acquire,
 	[STAGE_RESUME_READ] = stage_resume_read,
 	[STAGE_RESTART_READ] = stage_restart_read,
+	[STAGE_REBUILD_ACQUIRE] = stage_rebuild_acquire,
 };
 
 static bool stage_is_stale(const struct step *s)

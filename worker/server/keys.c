@@ -12,6 +12,7 @@
 #include "common/model/history.h"
 #include "worker/server/slots/slot_positions.h"
 #include "worker/server/health/collation.h"
+#include "worker/server/remote_primary.h"
 #include "worker/server/slots/slot_records.h"
 #include "worker/server/slots/slots.h"
 #include "worker/server/task/task_timeline.h"
@@ -67,6 +68,8 @@ char *keys_new_status(struct server *srv, uint64_t release_lsn, const struct pg_
 		timeline_put_standby_position(srv, o);
 	else
 		timeline_put_position(o, position_timeline(f, release_lsn, control), lsn);
+	if (f->in_recovery && srv->g->set.standby_cluster)
+		remote_primary_put_received(srv, o, lsn);
 	char *text = json_compact(o);
 	if (text != NULL && !decode_same(srv->store->c->status_json, text))
 		return text;

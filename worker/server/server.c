@@ -15,6 +15,7 @@
 #include "worker/server/health/receiver_check.h"
 #include "worker/server/health/repair.h"
 #include "worker/server/health/database_check.h"
+#include "worker/server/remote_primary.h"
 #include "worker/server/replay_conflicts.h"
 #include "worker/server/health/service_checks.h"
 #include "worker/server/slots/slots.h"
@@ -49,10 +50,11 @@ enum err_code server_init(struct server *srv, struct err *err)
 	srv->backup = backup_new(srv);
 	srv->service = service_checks_new(srv);
 	srv->replay_conflicts = replay_conflicts_new(srv);
+	srv->remote_primary = remote_primary_new(srv);
 	srv->database_check = database_check_new(srv);
 	srv->receiver_check = receiver_check_new(srv);
 	if (srv->receiver_check == NULL || srv->service == NULL || srv->database_check == NULL ||
-		srv->replay_conflicts == NULL)
+		srv->replay_conflicts == NULL || srv->remote_primary == NULL)
 		return err_set(err, ERR_NOMEM, 0, "server");
 	if (srv->pg_upgrade == NULL || srv->backup == NULL || srv->slot_records == NULL)
 		return err_set(err, ERR_NOMEM, 0, "server");

@@ -135,7 +135,7 @@ struct server {
 	enum ha_task_result task_result;
 	int64_t task_since_ms;
 	enum ha_rewind_state rewind_check_result;
-	bool rewind_twin, rewind_check_again;
+	bool rewind_twin, rewind_restored, rewind_check_again;
 	uint64_t rewind_fork;
 	struct space_need rewind_need;
 	unsigned remote_turn; /* selects which of several remote hosts a rewind tries next */
@@ -169,10 +169,13 @@ struct server {
 	struct service_checks *service;		   /* service_checks.c */
 	struct database_check *database_check;	   /* database_check.c */
 	struct replay_conflicts *replay_conflicts; /* replay_conflicts.c */
+	struct remote_primary *remote_primary;	   /* remote_primary.c */
 
 	struct archive_check *archive_check;   /* archive_check.c */
 	struct repair *repair;		       /* repair.c */
 	struct receiver_check *receiver_check; /* receiver_check.c */
+
+	char rebuild_refusal[300]; /* rebuild.c */
 
 	struct pgu *pg_upgrade; /* pg_upgrade.c */
 	struct backup *backup;	/* backup.c */

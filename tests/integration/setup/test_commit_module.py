@@ -62,7 +62,8 @@ def test_init_join_a_restart_a_restore_and_an_upgrade(work):
 
 def test_a_demoted_site_does_not_keep_the_other_from_its_promotion(work):
     with machines_on_bridge(work, 2) as (first, second):
-        install(first, os.path.dirname(pg_bin("postgres")), module_file())
+        for m in (first, second):
+            install(m, os.path.dirname(pg_bin("postgres")), module_file())
         token = first.init_cluster()
         create_application(wait_cluster([first]))
         second.init_cluster("--standby-of", token)
@@ -71,7 +72,7 @@ def test_a_demoted_site_does_not_keep_the_other_from_its_promotion(work):
             old.ok("pgregentctl", "demote-cluster", "--force")
             new.ok("pgregentctl", "promote-cluster", "--force")
             wait_until(lambda: insert([new], 1), 60, "a commit", every=0.5)
-        assert is_protected(first)
+            assert is_protected(new)
 
 
 def test_from_backup_needs_the_module_of_the_original(work):

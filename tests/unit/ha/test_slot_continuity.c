@@ -10,7 +10,7 @@ static void test_fate(void **state)
 	static const struct {
 		const char *what;
 		struct slot_place consumed, missing;
-		bool unread;
+		bool unread, inherited;
 		enum slot_fate fate;
 	} rows[] = {
 		{ "same timeline", { "old", 4, 900 }, .fate = SLOT_CONTINUES },
@@ -26,13 +26,21 @@ static void test_fate(void **state)
 		{ "back from an upgrade", { "new", 1, 50 }, .fate = SLOT_DIVERGED },
 		{ "missing on the new version", { "new", 1, 50 }, { "new", 4, 0 },
 			.fate = SLOT_DIVERGED },
+		{ "from before a demotion", { "old", 3, 200 }, .inherited = true,
+			.fate = SLOT_DIVERGED },
+		{ "synchronized from the remote primary", .inherited = true,
+			.fate = SLOT_DIVERGED },
+		{ "created after the promotion", .missing = { "old", 4, 0 }, .inherited = true,
+			.fate = SLOT_CONTINUES },
 		{ "carried by pg_upgrade", { "older", 7, 900 }, .fate = SLOT_CONTINUES },
 	};
 	static const struct cluster c = { .init = "old",
 		.pg_upgrade = { .old_system_id = "old", .new_system_id = "new" } };
 	(void)state;
 	for (unsigned i = 0; i < ARRAY_LEN(rows); i++) {
-		struct slot_record r = { .consumed = rows[i].consumed, .missing = rows[i].missing };
+		struct slot_record r = { .consumed = rows[i].consumed,
+			.missing = rows[i].missing,
+			.inherited = rows[i].inherited };
 		struct slot_primary p = { .c = &c,
 			.timeline = 4,
 			.history_known = !rows[i].unread,

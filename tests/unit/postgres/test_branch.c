@@ -6,6 +6,7 @@
 
 #include <cmocka.h>
 
+#include "common/model/history.h"
 #include "worker/postgres/operations/branch.h"
 
 static const char leader[] = "1\t0/3000000\tno recovery target specified\n"
@@ -65,11 +66,22 @@ static void test_same(void **state)
 	assert_true(branch_same(own, 1, " \n1\t0/3000000\tx\n", 2));
 }
 
+static void test_last_restore(void **state)
+{
+#define NOTE "# pgregent restore time_us=5 replaces_timeline=1\n"
+	(void)state;
+	assert_int_equal(history_last_restore("1\t0/30\tx\n", 2), 0);
+	assert_int_equal(history_last_restore("1\t0/30\tx\n" NOTE, 3), 3);
+	assert_int_equal(history_last_restore("1\t0/30\tx\n" NOTE "\n3\t0/50\tx\n", 4), 3);
+	assert_int_equal(history_last_restore("1\t0/30\tx\n" NOTE "3\t0/50\tx\n" NOTE, 5), 5);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_switch_point),
 		cmocka_unit_test(test_same),
+		cmocka_unit_test(test_last_restore),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -84,10 +84,10 @@ static void test_hold_and_drop(void **state)
 	assert_int_equal(pgdir_history(&fs, 2, &rows, &count, &err), ERR_OK);
 	assert_int_equal(rows.len, 0);
 	/* The promotion never came: the last one goes, past which nothing leads. */
-	assert_int_equal(timelines_drop(&fs, 1, &count, &err), ERR_OK);
+	assert_int_equal(timelines_drop(&fs, 1, false, &count, &err), ERR_OK);
 	assert_int_equal(count, 1);
 	assert_int_equal(next_number(1), 5);
-	assert_int_equal(timelines_drop(&fs, 4, &count, &err), ERR_OK);
+	assert_int_equal(timelines_drop(&fs, 4, false, &count, &err), ERR_OK);
 	assert_int_equal(count, 0);
 	assert_int_equal(next_number(1), 5);
 }
@@ -107,13 +107,31 @@ static void test_own_files(void **state)
 	assert_int_equal(count, 0);
 	assert_int_equal(timelines_hold(&fs, 1, 20000, &count, &err), ERR_LIMIT);
 	assert_int_equal(timelines_hold(&fs, 0, 3, &count, &err), ERR_INVAL);
-	assert_int_equal(timelines_drop(&fs, 0, &count, &err), ERR_OK);
+	assert_int_equal(timelines_drop(&fs, 0, false, &count, &err), ERR_OK);
+}
+
+static void test_restore_of_the_remote_primary(void **state)
+{
+	(void)state;
+	begin();
+	put("data/pg_wal/00000002.history", "1\t0/3000148\tx\n");
+	put("data/pg_wal/00000003.history", "1\t0/2000148\tx\n# pgregent restore time_us=1\n");
+	put("data/pg_wal/000000030000000000000002", "");
+	assert_int_equal(timelines_drop(&fs, 1, true, &count, &err), ERR_OK);
+	assert_int_equal(count, 0);
+	assert_int_equal(unlink(at("data/pg_wal/000000030000000000000002")), 0);
+	assert_int_equal(timelines_drop(&fs, 1, false, &count, &err), ERR_OK);
+	assert_int_equal(count, 0);
+	assert_int_equal(timelines_drop(&fs, 1, true, &count, &err), ERR_OK);
+	assert_int_equal(next_number(1), 3);
 }
 
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test_setup_teardown(test_hold_and_drop, setup, teardown),
+		cmocka_unit_test_setup_teardown(
+			test_restore_of_the_remote_primary, setup, teardown),
 		cmocka_unit_test_setup_teardown(test_own_files, setup, teardown),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -75,6 +75,7 @@ enum ha_stage {
 	STAGE_RESUME_ACQUIRE, /* the leader key was requested after pgregentctl start (X203) */
 	STAGE_RESUME_READ,    /* the DCS was read again after taking the leader key (X203) */
 	STAGE_RESTART_READ,
+	STAGE_REBUILD_ACQUIRE, /* the leader key was requested after reinit --from-remote (X272) */
 	STAGE_COUNT,
 };
 

@@ -83,6 +83,12 @@ bool rule_system_id(struct step *s)
 	if (cluster_init_valid(s->c)) {
 		if (str_eq(s->c->init, s->v->system_id))
 			return false;
+		/* This copy of the remote primary must start before it can rewrite the key (X272).
+		 */
+		if (s->standby && !s->pg_there &&
+			str_eq(s->v->system_id, s->set->rebuild.system_id) &&
+			rebuild_replaces(&s->set->rebuild, s->c->init))
+			return false;
 		if (s->paused)
 			return pause_sysid_mismatch(s);
 		plan_add(s, HA_EXIT)->exit.code = 1;

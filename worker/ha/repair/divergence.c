@@ -30,6 +30,7 @@ void divergence_remember(struct step *s)
 	if (led && !s->standby && s->m->rewind.twin_of_remote)
 		s->m->rewind.twin = s->m->rewind.twin_of_remote = false;
 	expire_remote_divergence(s);
+	s->m->rewind.remote_restored &= s->standby;
 	if (!s->unlocked && !str_eq(s->leader, s->v->name))
 		remote_origin_forget(s);
 	if (!s->has_lock || !s->primary || leader_key_just_won(s))
@@ -101,7 +102,7 @@ void ha_replication_note(const struct ha_memory *m, char out[static HA_NOTE_LEN]
 
 void data_replaced(struct ha_memory *m)
 {
-	m->rewind.twin = m->rewind.recovered_unchecked = false;
+	m->rewind.twin = m->rewind.recovered_unchecked = m->rewind.remote_restored = false;
 	m->timeline.diverged = m->timeline.told = false;
 }
 
@@ -122,6 +123,13 @@ void rewind_check_ended(struct step *s, enum ha_task_result result)
 	 * with, but a different history. rewind.state then stays REWIND_CHECK. */
 	m->rewind.twin = s->v->rewind_twin;
 	m->rewind.twin_of_remote = m->rewind.twin && s->standby;
+	if (s->v->rewind_restored && !m->rewind.remote_restored)
+		plan_note(s, HA_LOG_WARNING,
+			"not running pg_rewind: the remote primary was restored to an earlier "
+			"time, so "
+			"this member keeps its data until pgregentctl reinit --from-remote rule=%s",
+			rule_name(RULE_X270));
+	m->rewind.remote_restored = s->v->rewind_restored;
 	m->rewind.need_of_remote = now == REWIND_NEED && s->standby;
 	if (m->rewind.state == REWIND_CHECK && (now == REWIND_NEED || now == REWIND_NOT_NEED))
 		m->rewind.state = now;

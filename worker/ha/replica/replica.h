@@ -10,6 +10,10 @@
 #pragma once
 #include "worker/ha/base/base.h"
 
+/* rebuild.c */
+bool rule_rebuild(struct step *s);
+bool stage_rebuild_acquire(struct step *s);
+
 /* standby_cluster.c */
 bool standby_target(const struct step *s);
 bool standby_demote(struct step *s, const char *reason);

@@ -7,10 +7,15 @@ enum slot_fate slot_fate(const struct slot_record *r, const struct slot_primary 
 {
 	const struct slot_place *at = &r->consumed;
 	const struct pg_upgrade *u = &p->c->pg_upgrade;
-	/* Accept the slot if no consumer position is recorded, or if the slot was missing earlier
-	 * on this timeline. The agent never recreates a lost slot, so a user has done that. */
-	if (at->system_id[0] == '\0' ||
-		(r->missing.timeline == p->timeline && str_eq(r->missing.system_id, p->c->init)))
+	/* Accept a slot that was missing earlier on this timeline. The agent never recreates a lost
+	 * slot, so a user has done that. */
+	if (r->missing.timeline == p->timeline && str_eq(r->missing.system_id, p->c->init))
+		return SLOT_CONTINUES;
+	/* This slot is from before a demotion, or PostgreSQL has synchronized it. Its consumer may
+	 * have received WAL from the remote primary that never arrived here. */
+	if (r->inherited)
+		return SLOT_DIVERGED;
+	if (at->system_id[0] == '\0')
 		return SLOT_CONTINUES;
 	/* A different system identifier normally means that pg_upgrade has run. The consumer can
 	 * continue, because pg_upgrade keeps only slots whose changes were all consumed. The
@@ -38,6 +43,8 @@ enum slot_fate slot_fate(const struct slot_record *r, const struct slot_primary 
 const char *slot_loss_cause(const struct slot_record *r, const struct cluster *c)
 {
 	const struct restore *restore = restore_peek(c);
+	if (r->inherited)
+		return "in the promotion of this standby cluster";
 	if (r->consumed.lsn == 0)
 		return "with the cluster whose backup this one was made from";
 	if (!str_eq(r->consumed.system_id, c->init))

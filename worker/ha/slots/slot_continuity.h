@@ -18,6 +18,12 @@ struct slot_record {
 	 * bootstrapped from another cluster's backup, and the slot existed only there. */
 	struct slot_place consumed;
 	struct slot_place missing; /* the last timeline on which the slot was missing, if any */
+	/* The consumer may have read from another cluster, because this one was a standby cluster.
+	 * Nothing here shows how far it got there. */
+	bool inherited;
+	/* An inherited slot that is not in the setting `slots` is reported as lost until this time,
+	 * in seconds since 1970. */
+	int64_t reported_until_s;
 };
 
 struct slot_primary {

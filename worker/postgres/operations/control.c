@@ -207,8 +207,9 @@ void seq_start_step(struct co *co)
 	if (!co->ok)
 		goto failed;
 	if (s->role != PG_ROLE_PRIMARY && s->files.control.valid) {
-		co_files(co, FILES_TIMELINES_DROP, 0, 0, pg_control_timeline(&s->files.control),
-			NULL, 0, FILES_MS);
+		co_files(co, FILES_TIMELINES_DROP, 0,
+			p->set->standby_cluster && p->set->standby_host[0] != '\0',
+			pg_control_timeline(&s->files.control), NULL, 0, FILES_MS);
 		CO_WAIT(co);
 		if (!co->ok)
 			log_warning(

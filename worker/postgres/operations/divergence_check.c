@@ -317,7 +317,7 @@ static void add_evidence(const struct seq_divergence_check *s)
 	if (interrupted(s))
 		evidence_add(s->evidence, EVIDENCE_DIVERGED, s->began_ms,
 			"an earlier pg_rewind did not finish");
-	else if (s->verdict != DIVERGENCE_NONE)
+	else if (s->verdict != DIVERGENCE_NONE && s->verdict != DIVERGENCE_RESTORED)
 		evidence_add(s->evidence, EVIDENCE_DIVERGED, s->began_ms,
 			"timeline %lld at %s, switch point %s", (long long)s->local.timeline, lsn,
 			fork);
@@ -325,12 +325,17 @@ static void add_evidence(const struct seq_divergence_check *s)
 
 static void conclude(struct seq_divergence_check *s)
 {
+	if (s->verdict == DIVERGENCE_REWINDABLE && s->leader.kind == TARGET_REMOTE &&
+		!interrupted(s) &&
+		history_last_restore(buf_str(&s->leader_history), s->leader_timeline) >
+			s->local.timeline)
+		s->verdict = DIVERGENCE_RESTORED;
 	if (s->verdict == DIVERGENCE_TWIN && s->fork == 0)
 		s->fork = branch_begin(buf_str(&s->leader_history), s->local.timeline);
 	s->ended_timeline = interrupted(s) ? 0 : last_ended_timeline(s);
 	if (s->evidence != NULL)
 		add_evidence(s);
-	else if (s->verdict != DIVERGENCE_TWIN)
+	else if (s->verdict != DIVERGENCE_TWIN && s->verdict != DIVERGENCE_RESTORED)
 		tell(s->p, TOLD_RESULT, "rewind is %sneeded",
 			s->verdict == DIVERGENCE_NONE ? "not " : "");
 }

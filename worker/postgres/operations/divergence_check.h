@@ -10,6 +10,7 @@ enum divergence {
 	DIVERGENCE_NONE,
 	DIVERGENCE_REWINDABLE,
 	DIVERGENCE_TWIN, /* the same timeline ID with other WAL, which pg_rewind does not notice */
+	DIVERGENCE_RESTORED, /* a restore has taken the remote primary back before the local WAL */
 };
 
 struct seq_divergence_check {

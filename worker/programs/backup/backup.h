@@ -4,6 +4,7 @@
  * that the restore ID has replaced, and "verify" is a scratch copy. Their WAL and tablespaces are
  * on the volumes of the data directory's, in directories with the prefix OUTSIDE_PREFIX. */
 #pragma once
+#include "common/model/history.h"
 #include "common/model/restore.h"
 #include "worker/programs/step/step.h"
 
@@ -13,8 +14,7 @@
 #define ASK_S	       120 /* for a question to the repository */
 #define WHOLE_SEGMENT  "^[0-9A-F]{24}-[0-9a-f]{40}(\\.[a-z0-9]+)?$"
 /* A comment in the history file of a timeline that a restore began: when, and in place of which. */
-#define RESTORE_NOTE_START "# pgregent restore "
-#define RESTORE_NOTE	   RESTORE_NOTE_START "time_us=%lld replaces_timeline=%lld"
+#define RESTORE_NOTE RESTORE_NOTE_START "time_us=%lld replaces_timeline=%lld"
 
 #define REPOSITORY_LOST                                                                            \
 	"the backup repository is lost: %s. Mount it again, or correct backup.repository; if it "  \

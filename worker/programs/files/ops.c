@@ -337,7 +337,8 @@ static enum err_code op_timelines_drop(
 {
 	if (a->req->arg > UINT32_MAX)
 		return err_set(err, ERR_INVAL, EINVAL, "timeline %" PRIu64, a->req->arg);
-	return timelines_drop(&o->fs, (uint32_t)a->req->arg, &out->value, err);
+	return timelines_drop(
+		&o->fs, (uint32_t)a->req->arg, a->req->max_bytes == 1, &out->value, err);
 }
 
 static enum err_code op_slow(

@@ -8,6 +8,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "common/model/history.h"
 #include "common/model/timeline_placeholder.h"
 
 static const char text[] = TIMELINE_PLACEHOLDER;
@@ -78,8 +79,32 @@ enum err_code timelines_hold(
 	return ERR_OK;
 }
 
+/* True also if that cannot be told. */
+static bool has_later_segment(const struct fs *fs, uint32_t own)
+{
+	char path[LIMIT_PATH + 32], first[12];
+	snprintf(path, sizeof(path), "%s/pg_wal", fs->data_dir);
+	snprintf(first, sizeof(first), "%08X", own);
+	DIR *dir = opendir(path);
+	bool found = dir == NULL;
+	for (struct dirent *e; !found && (e = readdir(dir)) != NULL;)
+		found = strspn(e->d_name, "0123456789ABCDEF") == 24 &&
+			strncmp(e->d_name, first, 8) > 0;
+	if (dir != NULL)
+		closedir(dir);
+	return found;
+}
+
+static bool follows_restore(const char *path, uint32_t tli, uint32_t own)
+{
+	AUTO(buf) history = BUF_INIT(LIMIT_HISTORY_TEXT);
+	struct err err = ERR_INIT;
+	return fs_read(path, 0, LIMIT_HISTORY_TEXT - 1, &history, NULL, &err) == ERR_OK &&
+	       history_last_restore(buf_str(&history), tli) > own;
+}
+
 enum err_code timelines_drop(
-	const struct fs *fs, uint32_t own, int64_t *out_removed, struct err *err)
+	const struct fs *fs, uint32_t own, bool restored_too, int64_t *out_removed, struct err *err)
 {
 	char path[LIMIT_PATH + 32];
 	uint32_t top = own;
@@ -88,7 +113,9 @@ enum err_code timelines_drop(
 		top++;
 	for (; top > own; top--) {
 		path_of(fs, top, path);
-		if (!fs_same(path, text, sizeof(text) - 1, 0))
+		if (!fs_same(path, text, sizeof(text) - 1, 0) &&
+			!(restored_too && follows_restore(path, top, own) &&
+				!has_later_segment(fs, own)))
 			return ERR_OK;
 		if (unlink(path) < 0)
 			return err_set(err, ERR_SYS, errno, "remove %s", path);

@@ -15,6 +15,10 @@
 MUST_USE enum err_code timelines_hold(
 	const struct fs *fs, uint32_t own, uint32_t last, int64_t *out_made, struct err *err);
 /* Before a start: a promotion that never came left files of ours behind all others. PostgreSQL
- * would look for a way to the last of them, and refuse to start. */
-MUST_USE enum err_code timelines_drop(
-	const struct fs *fs, uint32_t own, int64_t *out_removed, struct err *err);
+ * would look for a way to the last of them, and refuse to start.
+ *
+ * restored_too: also the files that a standby has fetched from a remote primary after its restore,
+ * and has not followed. With them PostgreSQL refuses to start, or skips the local WAL after the
+ * restore's target (X270). It fetches them again when it connects. */
+MUST_USE enum err_code timelines_drop(const struct fs *fs, uint32_t own, bool restored_too,
+	int64_t *out_removed, struct err *err);

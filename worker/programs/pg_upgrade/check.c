@@ -146,7 +146,8 @@ static void check_outside_standbys(struct check *k, PGconn *conn)
 			report(k, LEVEL_WARNING,
 				"%s at %s streams WAL and is not a member: a standby cluster does "
 				"not "
-				"follow the upgrade, and must be created again",
+				"follow the upgrade, and must be created again: run pgregentctl "
+				"reinit CLUSTER --from-remote there afterwards",
 				PQgetvalue(rows, i, 0), PQgetvalue(rows, i, 1));
 	}
 	PQclear(rows);

@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "common/config/program.h"
+#include "common/ext/json.h"
 #include "worker/programs/pg_upgrade/upgrade.h"
 
 static bool has_version(const char *dir, int major, struct path *out)
@@ -75,7 +76,8 @@ void programs_need(struct job *j)
 
 void step_locate(struct job *j)
 {
-	const int majors[] = { data_major(j->data.s), j->u.from, j->u.to };
+	const int majors[] = { data_major(j->data.s), j->u.from, j->u.to,
+		(int)json_path_int(j->request, "options.major") };
 	json_t *found = json_object();
 	json_object_set_new(j->response, "programs", found);
 	for (unsigned i = 0; i < ARRAY_LEN(majors); i++) {

@@ -3,9 +3,11 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "common/config/dynamic.h"
 #include "common/core/str.h"
 #include "common/core/wait.h"
 #include "common/ext/json.h"
+#include "common/model/commit_module.h"
 #include "worker/programs/etcd/managed/site.h"
 #include "worker/programs/setup/setup.h"
 
@@ -35,6 +37,17 @@ static json_t *first_configuration(const struct setup *s, const json_t *theirs)
 		site_standby_section(s->registry), "slots", slot, site_slot());
 	for (unsigned i = 0; i < ARRAY_LEN(kept); i++)
 		json_object_set(config, kept[i], json_object_get(theirs, kept[i]));
+	if (machine_has_commit_module(s))
+		json_object_set_new(config, COMMIT_MODULE_SETTING,
+			json_boolean(dynamic_bool(theirs, COMMIT_MODULE_SETTING, true)));
+	else if (dynamic_bool(theirs, COMMIT_MODULE_SETTING, false))
+		printf("Warning: the first site has " COMMIT_MODULE_SETTING
+		       " on, and this site does not, because PostgreSQL %d of this machine lacks "
+		       "the "
+		       "module " COMMIT_MODULE ". Install it on each node (Debian: "
+		       "postgresql-%d-pgregent), and set " COMMIT_MODULE_SETTING
+		       " with pgregentctl edit-config.\n",
+			s->major, s->major);
 	return config;
 }
 

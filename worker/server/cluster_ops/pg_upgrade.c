@@ -1,5 +1,6 @@
 /* Collects the facts about a major upgrade for the HA rules, and writes /pg_upgrade. Worker
  * process. */
+#include "worker/server/rebuild.h"
 #include "worker/server/cluster_ops/pg_upgrade.h"
 
 #include <errno.h>
@@ -145,18 +146,22 @@ static void locate(struct pgu *pgu, const struct pg_upgrade *u)
 	struct server *srv = pgu->srv;
 	char wanted[sizeof(pgu->located_for)];
 	pgu->facts.programs_found = u != NULL && pgctx_programs_peek(&srv->pg, u->to) != NULL;
-	pgctx_set_cluster_major(&srv->pg, u == NULL ? 0 : pgu_is_new(u) ? u->to : u->from);
+	int32_t rebuilt = rebuild_major(srv);
+	pgctx_set_cluster_major(&srv->pg, rebuilt != 0 || u == NULL ? rebuilt
+					  : pgu_is_new(u)	    ? u->to
+								    : u->from);
 	/* The search for the binaries is repeated whenever this string changes. The string includes
 	 * settings_serial, because the user may install missing binaries and then reload. */
-	snprintf(wanted, sizeof(wanted), "%" PRId64 " %u %s", u != NULL ? u->id : 0,
-		srv->pg.settings_serial, srv->pg.bin_dir);
+	snprintf(wanted, sizeof(wanted), "%" PRId64 " %d %u %s", u != NULL ? u->id : 0,
+		(int)rebuilt, srv->pg.settings_serial, srv->pg.bin_dir);
 	bool again = pgu->locate_again_ms != 0 && clock_boot_ms() >= pgu->locate_again_ms;
-	bool due =
-		(u != NULL || pgu->upgraded_before) && (again || !str_eq(wanted, pgu->located_for));
+	bool due = (u != NULL || rebuilt != 0 || pgu->upgraded_before) &&
+		   (again || !str_eq(wanted, pgu->located_for));
 	if (due && !pgu->locating) {
 		struct host_cmd cmd = HOST_CMD_INIT;
 		memcpy(pgu->located_for, wanted, sizeof(wanted));
-		pgu_command(srv, "locate", u, NULL, &cmd);
+		json_auto_t *options = json_pack("{s:i}", "major", (int)rebuilt);
+		pgu_command(srv, "locate", u, options, &cmd);
 		pgu->locating = true;
 		host_job(&srv->host, "find programs", &cmd, "/", JOB_KEEP_STDOUT | JOB_DIES_WITH_US,
 			LOCATE_MS, GRACE_MS, on_located, pgu);

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/core/clock.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
 #include "common/model/by_name.h"
@@ -19,6 +20,10 @@
  * The first group leaves out the slots whose LSN is in the field "slots" of /status. */
 #define SINGLE_RECORDS_MAX 256
 #define GROUPS		   "*"
+/* No setting can end the report of a lost slot that is not in `slots`, so it ends by itself. */
+#define REPORT_S	(24 * 3600)
+#define UNTIL_PROMOTION UINT32_MAX
+#define INHERITED	"inherited_until"
 
 struct known_slot {
 	struct slot_record record;
@@ -27,6 +32,7 @@ struct known_slot {
 	 * definition changed. */
 	uint64_t seen_generation;
 	bool lost, diverged;
+	bool configured; /* this primary has seen the slot in the setting `slots` */
 	/* The slot's confirmed_flush_lsn, if that LSN was past the end of WAL. Otherwise 0. */
 	uint64_t ahead_lsn;
 	int64_t ahead_ms; /* start time of the query that read ahead_lsn */
@@ -35,7 +41,9 @@ struct known_slot {
 struct slot_records {
 	struct known_slot *entries; /* see by_name.h */
 	unsigned count;
-	bool leads;	/* this member was the leader at the last update */
+	bool leads; /* this member was the leader at the last update */
+	/* This was a standby cluster, and has had no primary since. */
+	bool stood_by;
 	uint32_t epoch; /* lease epoch at the last update */
 };
 
@@ -121,6 +129,8 @@ static void load_one(struct slot_records *all, const char *name, const json_t *v
 	e->record.consumed = place_of(value);
 	e->record.consumed.lsn = (uint64_t)lsn;
 	e->record.missing = place_of(json_object_get(value, "missing_on"));
+	e->record.inherited = json_object_get(value, INHERITED) != NULL;
+	e->record.reported_until_s = json_path_int(value, INHERITED);
 }
 
 /* Loads the records from /status. If the DCS has lost /status, the records in memory are kept. */
@@ -154,6 +164,8 @@ static json_t *record_json(const struct slot_record *r)
 	json_t *value = place_json(&r->consumed);
 	if (r->missing.timeline != 0)
 		json_object_set_new(value, "missing_on", place_json(&r->missing));
+	if (r->inherited)
+		json_object_set_new(value, INHERITED, json_integer(r->reported_until_s));
 	return value;
 }
 
@@ -170,7 +182,10 @@ static json_t *group_for(json_t *groups, const struct slot_record *r)
 		json_t *group = json_array_get(groups, i);
 		struct slot_place consumed = place_of(group);
 		struct slot_place missing = place_of(json_object_get(group, "missing_on"));
-		if (same_timeline(&consumed, &r->consumed) && same_timeline(&missing, &r->missing))
+		const json_t *until = json_object_get(group, INHERITED);
+		if (same_timeline(&consumed, &r->consumed) &&
+			same_timeline(&missing, &r->missing) && (until != NULL) == r->inherited &&
+			json_integer_value(until) == r->reported_until_s)
 			return json_object_get(group, "lsns");
 	}
 	json_auto_t *group = record_json(r);
@@ -182,7 +197,7 @@ static json_t *group_for(json_t *groups, const struct slot_record *r)
 static bool is_in_slots(const json_t *status, const struct slot_record *r)
 {
 	const json_t *lsn = json_object_get(json_object_get(status, "slots"), r->name);
-	return r->missing.timeline == 0 && r->consumed.lsn != 0 &&
+	return r->missing.timeline == 0 && !r->inherited && r->consumed.lsn != 0 &&
 	       (uint64_t)json_integer_value(lsn) == r->consumed.lsn;
 }
 
@@ -219,6 +234,68 @@ void slot_records_put(struct server *srv, json_t *status)
 	json_object_set_new(status, FIELD, map);
 }
 
+/* ---- in a standby cluster ---- */
+
+static void inherit(struct known_slot *e)
+{
+	if (e == NULL)
+		return;
+	e->record.inherited = true;
+	e->record.reported_until_s = UNTIL_PROMOTION;
+}
+
+/* Every slot in `slots` may have a consumer on the remote primary, even if that server has lost the
+ * slot or cannot be asked. The records in /status are not enough: the last standby leader may have
+ * run an earlier release, or been lost before it wrote them. */
+static void inherit_configured(struct server *srv)
+{
+	const struct settings *set = &srv->g->set;
+	const struct cluster *c = srv->store->c;
+	struct slot_records *all = srv->slot_records;
+	const struct member *leader = cluster_unlocked(c) ? NULL : cluster_leader_peek(c);
+	if (leader != NULL && (str_eq(leader->role, "primary") || str_eq(leader->role, "master")) &&
+		!all->leads)
+		all->stood_by = false;
+	else
+		all->stood_by |= set->standby_cluster || c->last_lsn_standby[0] != '\0';
+	for (unsigned i = 0; all->stood_by && i < set->permanent_count; i++) {
+		if (set->permanent[i].logical)
+			inherit(add(all, set->permanent[i].name));
+	}
+}
+
+/* A slot that the remote primary no longer has may have been lost there, so its consumer may still
+ * exist. Its record stays without being reported, as long as the records are few. */
+void slot_records_inherit(struct server *srv, const char *names)
+{
+	struct slot_records *all = srv->slot_records;
+	char name[LIMIT_SLOT_NAME];
+	if (slot_records_current(srv))
+		return;
+	for (unsigned i = all->count; i-- > 0;) {
+		if (settings_has_logical_slot(&srv->g->set, all->entries[i].record.name))
+			continue;
+		all->entries[i].record.reported_until_s = 0;
+		if (all->count > SINGLE_RECORDS_MAX)
+			forget(all, &all->entries[i]);
+	}
+	for (size_t n; (n = strcspn(names, " ")) > 0; names += n + (names[n] == ' ')) {
+		if (str_format(name, sizeof(name), "%.*s", (int)n, names) && str_is_slot_name(name))
+			inherit(add(all, name));
+	}
+}
+
+json_t *slot_records_inherited(const struct server *srv)
+{
+	const struct slot_records *all = srv->slot_records;
+	json_t *names = json_array();
+	for (unsigned i = 0; i < all->count; i++) {
+		if (all->entries[i].record.reported_until_s == UNTIL_PROMOTION)
+			json_array_append_new(names, json_string(all->entries[i].record.name));
+	}
+	return names;
+}
+
 /* ---- on the primary ---- */
 
 static void note_missing(const struct server *srv, struct known_slot *e)
@@ -227,7 +304,8 @@ static void note_missing(const struct server *srv, struct known_slot *e)
 	 * the agent recreates only slots without a record. The exception is a primary with the tag
 	 * nostream, whose agent drops all permanent logical slots. The user has not asked for a new
 	 * slot then, and recreating it later would make its consumer skip changes. */
-	if (e->seen_generation == srv->probe.generation && !e->lost && !srv->g->set.tags.nostream) {
+	if (e->seen_generation == srv->probe.generation && !e->lost && !e->record.inherited &&
+		!srv->g->set.tags.nostream) {
 		forget(srv->slot_records, e);
 		return;
 	}
@@ -278,6 +356,8 @@ static void note_present(struct server *srv, struct known_slot *e, const struct 
 	if (fate != SLOT_CONTINUES)
 		return;
 	e->record.missing = (struct slot_place){ .timeline = 0 };
+	e->record.inherited = false;
+	e->record.reported_until_s = 0;
 	if (slot->confirmed_flush_lsn != 0)
 		e->record.consumed = place_at(c->init, primary.timeline, slot->confirmed_flush_lsn);
 }
@@ -290,6 +370,20 @@ bool slot_records_current(const struct server *srv)
 	       str_eq(srv->system_id, srv->store->c->init);
 }
 
+/* An inherited slot keeps its record without being in `slots`. A user who finds the slot missing
+ * may well add it there, and the agent must not create it then. */
+static void follow_inherited(struct server *srv, struct known_slot *e)
+{
+	const struct pg_sql *f = &srv->probe.facts;
+	const struct pg_slot *slot = pg_sql_slot_peek(f, e->record.name);
+	if (e->record.reported_until_s == UNTIL_PROMOTION)
+		e->record.reported_until_s = clock_wall_us() / 1000000 + REPORT_S;
+	if (slot != NULL)
+		note_present(srv, e, slot);
+	else if (f->slots_omitted == 0)
+		note_missing(srv, e);
+}
+
 static void follow_primary(struct server *srv)
 {
 	const struct settings *set = &srv->g->set;
@@ -297,12 +391,17 @@ static void follow_primary(struct server *srv)
 	/* Forget the slots that are no longer configured, unless the configuration is unreadable or
 	 * invalid: then the user may not have meant to remove them. */
 	for (unsigned i = all->count; i-- > 0;) {
-		if (settings_has_logical_slot(set, all->entries[i].record.name))
+		struct known_slot *e = &all->entries[i];
+		bool configured = settings_has_logical_slot(set, e->record.name);
+		e->configured |= configured;
+		if (e->record.inherited)
+			follow_inherited(srv, e);
+		if (configured || (e->record.inherited && !e->configured))
 			continue;
-		all->entries[i].seen_generation = 0;
+		e->seen_generation = 0;
 		if (srv->store->c->config_valid && set->from_dcs && !set->keep_slots &&
 			set->permanent_omitted == 0)
-			forget(all, &all->entries[i]);
+			forget(all, e);
 	}
 	for (unsigned i = 0; i < set->permanent_count; i++) {
 		const char *name = set->permanent[i].name;
@@ -334,8 +433,26 @@ void slot_records_update(struct server *srv)
 		load(srv);
 	all->leads = leads;
 	all->epoch = srv->store->keeper.epoch;
-	if (slot_records_current(srv))
-		follow_primary(srv);
+	/* A primary that is being demoted keeps its slots, so that their consumers get the WAL up
+	 * to its shutdown. */
+	if (!slot_records_current(srv) || all->stood_by || c->last_lsn_standby[0] != '\0')
+		inherit_configured(srv);
+	if (!slot_records_current(srv))
+		return;
+	all->stood_by = false;
+	follow_primary(srv);
+}
+
+const struct slot_record *slot_records_next_lost(const struct server *srv, unsigned *at)
+{
+	const struct slot_records *all = srv->slot_records;
+	while (slot_records_current(srv) && *at < all->count) {
+		const struct known_slot *e = &all->entries[(*at)++];
+		if (e->lost && (settings_has_logical_slot(&srv->g->set, e->record.name) ||
+				       clock_wall_us() / 1000000 < e->record.reported_until_s))
+			return &e->record;
+	}
+	return NULL;
 }
 
 const struct slot_record *slot_records_lost_peek(const struct server *srv, const char *name)

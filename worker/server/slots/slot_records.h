@@ -10,6 +10,13 @@
 struct slot_records *slot_records_new(void); /* NULL = no memory */
 /* Updates the records: a replica reads them from /status, the primary from its own slots. */
 void slot_records_update(struct server *srv);
+/* Records the logical slots of a standby cluster's remote primary, given as names with spaces
+ * between them. */
+void slot_records_inherit(struct server *srv, const char *names);
+/* The names of the slots that a promotion of this standby cluster would lose, as a new array. */
+json_t *slot_records_inherited(const struct server *srv);
+/* Returns the next lost slot that is to be reported, or NULL. Start with *at = 0. */
+const struct slot_record *slot_records_next_lost(const struct server *srv, unsigned *at);
 /* Adds the field logical_slots to a new value of /status, which has its field "slots" already. */
 void slot_records_put(struct server *srv, json_t *status);
 /* Returns the slot's record if the slot is lost, and NULL otherwise. A lost slot once existed in

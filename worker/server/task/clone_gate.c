@@ -2,6 +2,7 @@
 #include "worker/server/task/clone_gate.h"
 
 #include "common/core/clock.h"
+#include "worker/server/rebuild.h"
 
 #define LOOK_AGAIN_MS 200
 
@@ -9,7 +10,8 @@ static enum irreversible_step step_of(const struct ha_task_args *a)
 {
 	if (a->kind != TASK_REINIT)
 		return IRREVERSIBLE_CLONE;
-	return a->clone.cause == REINIT_ORDERED	 ? IRREVERSIBLE_REMOVE_ORDERED
+	return a->clone.cause == REINIT_ORDERED || a->clone.cause == REINIT_REBUILD
+		       ? IRREVERSIBLE_REMOVE_ORDERED
 	       : a->clone.cause == REINIT_BROKEN ? IRREVERSIBLE_REMOVE_BROKEN
 						 : IRREVERSIBLE_REMOVE_DIVERGED;
 }
@@ -18,6 +20,7 @@ void clone_gate_init(struct clone_gate *g, struct server *srv, const struct task
 	struct seq_clone *clone)
 {
 	*g = (struct clone_gate){ .srv = srv, .clone = clone, .step = step_of(&o->args) };
+	g->rebuilds = o->args.kind == TASK_REINIT && o->args.clone.cause == REINIT_REBUILD;
 	if (g->step == IRREVERSIBLE_REMOVE_ORDERED)
 		evidence_add(&g->evidence, EVIDENCE_ORDERED, clock_boot_ms(), "%s", o->cause);
 	if (g->step == IRREVERSIBLE_REMOVE_BROKEN)
@@ -72,6 +75,12 @@ void clone_gate_step(struct co *co)
 	struct pgctx *p = &g->srv->pg;
 	struct err err = ERR_INIT;
 	CO_BEGIN(co);
+	if (g->rebuilds) {
+		rebuild_ask_source(g->srv, co, &g->identify, &g->clone->source);
+		CO_WAIT(co);
+		if (rebuild_source_refused(g->srv, co, &g->identify) != NULL)
+			CO_RETURN(co, false, "the data is kept: %s", g->srv->rebuild_refusal);
+	}
 	if (g->step == IRREVERSIBLE_REMOVE_DIVERGED) {
 		if (!check_divergence(g))
 			CO_RETURN(co, false, "the data is kept: the leader has no address");

@@ -2,6 +2,7 @@
  * (common/model/irreversible.def). Worker process. */
 #pragma once
 #include "worker/postgres/operations/bootstrap.h"
+#include "worker/postgres/operations/identify.h"
 #include "worker/server/task/task.h"
 
 struct clone_gate {
@@ -12,6 +13,8 @@ struct clone_gate {
 	struct evidence evidence;
 	struct seq_divergence_check check;
 	struct seq_control control;
+	bool rebuilds; /* for pgregentctl reinit --from-remote */
+	struct seq_identify identify;
 	int64_t until_ms;
 };
 

@@ -123,6 +123,7 @@ static void on_done(struct co *co, void *arg)
 	citus_stop_ended(srv->citus);
 	if (ended == TASK_REWIND_CHECK) {
 		enum divergence verdict = srv->tasks->check.verdict;
+		srv->rewind_restored = verdict == DIVERGENCE_RESTORED;
 		srv->rewind_twin = verdict == DIVERGENCE_TWIN;
 		srv->rewind_fork = srv->tasks->check.fork;
 		srv->rewind_check_result = verdict == DIVERGENCE_REWINDABLE ? REWIND_NEED

@@ -1,0 +1,6 @@
+/* What demote-cluster and promote-cluster say of logical slots, and of the WAL that has not
+ * arrived, before they ask. Part of pgregentctl. */
+#pragma once
+#include "ctl/ctl.h"
+
+void role_change_print_loss(struct ctl *c, const struct view *v, bool demote);
