@@ -11,7 +11,7 @@ from basics.util import pg_bin, wait_until
 from features.commit_module import finds_module
 from features.protected_cluster import REFUSAL, ask, crash, cut_off, finish_login, own, protected, refusal, run_aside, settle, slow_login, waiting
 from members.cluster import Cluster
-from members.incidents import BOUND, connect, edit_file, pid_of, power_off, reconfigure, settings, start, stop
+from members.incidents import BOUND, connect, edit_file, frozen, pid_of, power_off, reconfigure, settings, start, stop
 
 
 def test_an_interrupted_commit_waits_and_the_interruption_follows_it(make):
@@ -183,6 +183,21 @@ def test_a_promoted_standby_shows_nothing_until_the_required_standbys_have_its_w
     assert wait_until(lambda: outcome, BOUND, "the other standby ends the wait") == ["done"]
     assert not refusal(n1)
     impatient.cursor().execute("SELECT * FROM t")
+
+
+def test_a_promoted_standby_admits_no_writer_before_its_commits_wait(make):
+    c, _ = protected(make, 3)
+    n0, n1, n2 = c.members
+    reconfigure(n2, "tags: {}", "tags: {nofailover: true}")
+    wait_until(lambda: c.store.json("members/n2").get("tags"), BOUND, "n2 has its tag")
+    with frozen(pid_of(n1, "checkpointer")):
+        power_off(n0)
+        wait_until(lambda: ask(n1, "SELECT NOT pg_is_in_recovery()"), BOUND, "n1 is promoted")
+        (end,), = own(n1, "SELECT pg_current_wal_flush_lsn()")
+        caught_up = f"SELECT pid FROM pg_stat_replication WHERE sync_state = 'quorum' AND flush_lsn >= '{end}'"
+        wait_until(lambda: ask(n1, caught_up), BOUND, "n2 has its WAL")
+        assert REFUSAL in refusal(n1)
+    wait_until(lambda: not refusal(n1), BOUND, "clients are admitted")
 
 
 def test_post_bootstrap_is_admitted_in_strict_mode(work):

@@ -10,7 +10,7 @@ import psycopg2
 
 from basics.util import wait_until
 from features.protected_cluster import ask, crash, cut_off, finish_login, own, protected, settle, slow_login
-from members.incidents import BOUND, aside, connect, power_off
+from members.incidents import BOUND, aside, connect, frozen, power_off
 
 ROUNDS = int(os.environ.get("PGREGENT_ROUNDS", "2"))
 LIBRARY_CHANGES = ("SET shared_preload_libraries = pg_stat_statements", "SET shared_preload_libraries = auto_explain, pg_stat_statements",
@@ -62,10 +62,10 @@ class Application:
 
     def works(self):
         wait_until(lambda: len(self.acknowledged) >= 8 and self.seen, BOUND, "the application works")
+        self.interrupted = 0
 
     def gives_up(self):
-        before = self.interrupted
-        wait_until(lambda: self.interrupted >= before + 3, BOUND, "the writers have given up")
+        wait_until(lambda: self.interrupted >= 3, BOUND, "the writers have given up")
         time.sleep(0.3)  # for the retries and the readers
 
     def end(self):
@@ -113,7 +113,11 @@ def lose_leader_and_successor(c, ids):
     successor, *others = c.others(old)
     app = Application(c, old, ids)
     app.works()
-    with cut_off(old, others):
+    with contextlib.ExitStack() as stack:
+        # The connections stay, or the leader would lower the number of standbys that a commit waits for.
+        for m in others:
+            stack.enter_context(frozen(m.postmaster()))
+            stack.enter_context(frozen(ask(old, f"SELECT pid FROM pg_stat_replication WHERE application_name = '{m.name}'")))
         app.gives_up()
         login = slow_login(successor)
         power_off(old)

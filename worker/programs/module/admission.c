@@ -136,34 +136,43 @@ static bool has_current_settings(void)
 	       !sigismember(&blocked, SIGHUP) && !ConfigReloadPending;
 }
 
-/* The WAL senders advance this LSN, by their own settings, to end the waits of commits. */
-static XLogRecPtr acknowledged_lsn(void)
+/* A commit waits only after the checkpointer has published that there are synchronous standbys,
+ * and a slow restartpoint can delay that beyond a promotion. Call this under SyncRepLock. */
+static bool commits_wait(void)
 {
-	LWLockAcquire(SyncRepLock, LW_SHARED);
-	XLogRecPtr lsn = WalSndCtl->lsn[SYNC_REP_WAIT_FLUSH];
-	LWLockRelease(SyncRepLock);
-	return lsn;
+#ifdef SYNC_STANDBY_DEFINED
+	/* In the older minor versions, which can also load this build, that byte is a bool. */
+	bool is_older = atoi(GetConfigOption("server_version_num", false, false)) < PG_VERSION_NUM;
+	return WalSndCtl->sync_standbys_status & (is_older ? 0xFF : SYNC_STANDBY_DEFINED);
+#else
+	return WalSndCtl->sync_standbys_defined;
+#endif
 }
 
-/* The acknowledged LSN moves only with a standby's next message, which can take 10 s on an idle
- * server. The agent removes a standby from /sync before it removes it from
- * synchronous_standby_names. */
-static bool standbys_have_wal(void)
+static bool enough_standbys_have_flushed(XLogRecPtr lsn)
 {
 	SyncRepStandbyData *standbys;
-	int confirming = 0;
-	XLogRecPtr end_lsn = end_of_wal();
-	if (acknowledged_lsn() >= end_lsn)
-		return true;
-	if (!has_current_settings())
-		return false;
-	if (SyncRepConfig == NULL)
-		return true;
-	int count = SyncRepGetCandidateStandbys(&standbys);
+	int confirming = 0, count = SyncRepGetCandidateStandbys(&standbys);
 	for (int i = 0; i < count; i++)
-		confirming += standbys[i].flush >= end_lsn;
+		confirming += standbys[i].flush >= lsn;
 	pfree(standbys);
 	return confirming >= SyncRepConfig->num_sync;
+}
+
+/* The WAL senders advance the acknowledged LSN by their own settings, to end the waits of commits.
+ * But they do so only at a standby's next message, which can take 10 s on an idle server. The agent
+ * removes a standby from /sync before it removes it from synchronous_standby_names. */
+static bool standbys_have_wal(void)
+{
+	XLogRecPtr end_lsn = end_of_wal();
+	LWLockAcquire(SyncRepLock, LW_SHARED);
+	bool is_synchronous = commits_wait();
+	XLogRecPtr acknowledged_lsn = WalSndCtl->lsn[SYNC_REP_WAIT_FLUSH];
+	LWLockRelease(SyncRepLock);
+	if (is_synchronous && acknowledged_lsn >= end_lsn)
+		return true;
+	return has_current_settings() &&
+	       (SyncRepConfig == NULL || (is_synchronous && enough_standbys_have_flushed(end_lsn)));
 }
 
 /* The state only rises, also if a process has decided as a standby just before a promotion. */
