@@ -318,6 +318,7 @@ static void pg_action(struct worker *w, const struct ha_action *a, bool awaited)
 	case HA_WATCHDOG_OFF: watchdog_off(&w->server); break;
 	case HA_RENAME_FAILED: upkeep_set_aside(&w->server); break;
 	case HA_CLEAR_MARK: upkeep_clear_mark(&w->server); break;
+	case HA_CLEAR_OWN_WAL: upkeep_clear_own_wal(&w->server); break;
 	case HA_MARK_FAILED: upkeep_mark_failed(&w->server); break;
 	case HA_FENCE: fence_now(w); break;
 	default: INVARIANT(!"not a PostgreSQL action");
@@ -404,6 +405,7 @@ static void one_action(struct worker *w, const struct ha_action *a, bool awaited
 	case HA_WATCHDOG_OFF:
 	case HA_RENAME_FAILED:
 	case HA_CLEAR_MARK:
+	case HA_CLEAR_OWN_WAL:
 	case HA_MARK_FAILED:
 	case HA_FENCE: pg_action(w, a, awaited); break;
 	case HA_ACTION_COUNT: INVARIANT(!"not an action");

@@ -64,6 +64,7 @@ enum ha_action_kind {
 	HA_DROP_SCHEDULED_RESTART,
 	HA_REQUEST_REFUSED,  /* .refused: forget the request; the cause is plan.reason */
 	HA_CLEAR_MARK,	     /* no operation on the data directory is unfinished (pg_files.mark) */
+	HA_CLEAR_OWN_WAL,    /* remove OWN_WAL_FILE (X255) */
 	HA_MARK_FAILED,	     /* the data directory is that of a failed bootstrap (L1) */
 	HA_FENCE,	     /* order the supervisor to fence now: no gentler stop would do */
 	HA_PG_UPGRADE_PHASE, /* .op: compare-and-swap of /pg_upgrade */

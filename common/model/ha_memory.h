@@ -427,12 +427,14 @@ struct ha_follow_memory {
 	bool upstream_left;
 };
 
-/* WAL that this member has written without the leader key, as far as this worker has seen (X255).
- */
+/* WAL that this member has written without the leader key (X255). */
 struct ha_stray_memory {
 	uint64_t standby_generation; /* the last postmaster that was a standby without the key */
 	struct stray_timeline seen;
-	bool wrote_on_same_timeline; /* it ran outside of recovery, and has not streamed since */
+	bool own_wal;	       /* it ran outside of recovery; a start writes OWN_WAL_FILE */
+	bool own_wal_refuted;  /* OWN_WAL_FILE is there, and is to be removed */
+	uint64_t streamed_lsn; /* the replay LSN at which it began to stream with own_wal */
+	bool blocks_race;      /* its LSN may keep the leader race from having a winner */
 };
 
 /* Whether the second site must be asked before this member begins to write (X260). */

@@ -87,8 +87,13 @@ enum pg_mark {
 	PG_MARK_COUNT,
 };
 
+/* Says that the WAL may end with records that no leader wrote. pg_control shows that only until the
+ * next start as a standby. pg_rewind and a new base backup remove the file (X255). */
+#define OWN_WAL_FILE "pgregent.own_wal"
+
 struct pg_files {
-	bool valid; /* files answered */
+	bool valid;   /* files answered */
+	bool own_wal; /* OWN_WAL_FILE is there */
 	int64_t read_at_ms;
 	bool dir_exists, dir_readable, dir_empty; /* empty: A12 */
 	bool standby_signal, recovery_signal, backup_label;
@@ -205,6 +210,12 @@ static inline bool pg_files_are_unstarted_copy(const struct pg_files *f)
 {
 	/* Before PostgreSQL 15, a crash during an exclusive backup also leaves a backup_label. */
 	return f->backup_label && (f->major >= 15 || f->standby_signal);
+}
+
+static inline bool pg_files_last_ran_as_primary(const struct pg_files *f)
+{
+	return f->control.valid && !f->backup_label &&
+	       (f->control.state == PG_DB_SHUTDOWNED || pg_control_shows_crash(&f->control));
 }
 
 /* The newest timeline that pg_control names. */

@@ -54,6 +54,25 @@ static const json_t *unfit_rival(const struct assessment *a, const json_t *best)
 	return NULL;
 }
 
+/* The other members yield to its LSN, and it may be the only one with a commit (X255). */
+static const json_t *written_by_hand(const struct assessment *a)
+{
+	for (size_t i = 0; i < json_array_size(a->members); i++) {
+		const json_t *m = json_array_get(a->members, i);
+		if (condition_with(m, 0, CONDITION_WAL_WRITTEN_BY_HAND) != NULL &&
+			(a->leader == NULL || is_synchronous(m)))
+			return m;
+	}
+	return NULL;
+}
+
+static void add_written_by_hand(const json_t *member, struct buf *text)
+{
+	buf_adds(text, "unknown: ");
+	assessment_add_name(text, member);
+	buf_adds(text, " has run outside of recovery; see the condition wal_written_by_hand");
+}
+
 /* How many of the standbys in /sync respond, beyond those that a leader race needs. Negative: too
  * few respond. INT64_MAX: the race needs no votes. */
 static int64_t spare_voters(const struct assessment *a)
@@ -144,6 +163,10 @@ static json_t *describe_failover(const struct assessment *a, const json_t *best,
 		buf_addf(text, "no: see the condition %s", json_path_or_empty(barring, "name"));
 		return json_false();
 	}
+	if (written_by_hand(a) != NULL) {
+		add_written_by_hand(written_by_hand(a), text);
+		return json_null();
+	}
 	if (rival != NULL) {
 		buf_adds(text, "unknown: the leader race could be won by ");
 		assessment_add_name(text, rival);
@@ -180,7 +203,11 @@ static json_t *assess_data_loss(const struct assessment *a, const json_t *best)
 	const json_t *unconfirmed = condition_with(leader, 0, CONDITION_WAL_UNCONFIRMED);
 	if (unconfirmed == NULL)
 		unconfirmed = condition_with(leader, 0, CONDITION_COMMITS_NOT_PROTECTED);
-	if (best == NULL) {
+	if (written_by_hand(a) != NULL) {
+		add_written_by_hand(written_by_hand(a), &text);
+		synchronous = false;
+		best = NULL;
+	} else if (best == NULL) {
 		buf_adds(&text, "unknown: there is no candidate to compare with");
 	} else if (synchronous && (unconfirmed != NULL || weaker != NULL)) {
 		buf_adds(&text, unconfirmed != NULL ? "commits whose wait was cancelled: "

@@ -72,6 +72,11 @@ vip: the leader does not give way (X275) | worker/ha/outage/unfit_leader.c | i =
 vip: the leader gives way to a member without the address (X275) | worker/ha/outage/unfit_leader.c | if (m->vip_offer != VIP_OFFER_READY || | if (false ||
 vip: a standby without the address races like any other (X276) | worker/ha/election/race.c | i = 0; s->v->service.lacks_vip && | i = 0; false &&
 race: a member that sorts text differently leads (X240) | common/model/may_lead.c | found |= LEAD_COLLATION; | found |= 0;
+by hand: a standby that ran in single-user mode leads (X255) | worker/ha/election/race.c | if (s->quorum_active && s->m->stray.own_wal) { | if (false) {
+by hand: a new worker forgets the single-user mode (X255) | worker/ha/eligibility/stray_timeline.c | (f->valid && f->own_wal) | false
+by hand: an unrecorded timeline wins (X255) | worker/ha/eligibility/peers.c | 	return stray_timeline_is_possible(s); | 	return false;
+by hand: a replica is not restarted for an update (X241) | worker/ha/requests/requests.c | int32_t version = s->v->blocking_update; | int32_t version = 0;
+by hand: the last server restarts into a bad setting (X242) | worker/ha/requests/restart_guard.c | if (!s->v->change_pending | if (true || !s->v->change_pending
 leave: a leaving standby stays synchronous (X230) | worker/ha/sync/sync_state.c | !must_leave_sync(s, m) | true
 leave: a leaving member races like any other (X231) | worker/ha/election/race.c | s->m->race.leaving_ms + s->set->ttl_ms | s->m->race.leaving_ms | worker/ha/eligibility/peers.c | if (cluster_is_leaving(s->c, p->name)) | if (false)
 leave: a leaving leader stays (X232) | worker/ha/leader/leader.c | switchover_if_leaving(s); | (void)s;

@@ -23,7 +23,7 @@ void boot_wipe(struct sim *s, int node)
 	p->dir_exists = p->dir_empty = true;
 	p->sysid = 0;
 	p->mark = PG_MARK_NONE;
-	p->wounded = p->backup_label = false;
+	p->wounded = p->backup_label = p->own_wal = false;
 	p->checkpoint_lsn = 0;
 	p->pitr = p->linked = false;
 	p->restore_mark = p->kept_id = 0;

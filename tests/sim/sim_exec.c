@@ -135,8 +135,9 @@ static uint64_t hash_tags(const struct tags *t)
 static uint64_t hash_parts(const struct member *m)
 {
 	return (m->has_heartbeat ? heartbeat_id(m->heartbeat_key) << 24 : 0) +
-	       ((uint64_t)m->vip_offer << 47) + ((uint64_t)m->collation_differs << 49) +
-	       ((uint64_t)m->service << 50) + ((uint64_t)m->cannot_reach[0] << 52) +
+	       ((uint64_t)m->change_pending << 46) + ((uint64_t)m->vip_offer << 47) +
+	       ((uint64_t)m->collation_differs << 49) + ((uint64_t)m->service << 50) +
+	       ((uint64_t)m->cannot_reach[0] << 52) +
 	       (uint64_t)(m->restore_id * RESTORE_PART_COUNT + m->restore_part) * 1000003 +
 	       (uint64_t)(m->pg_upgrade_id * PGU_PART_COUNT + m->pg_upgrade_part);
 }
@@ -163,6 +164,8 @@ static void touch_member(struct sim *s, int node)
 	m->tags.nofailover |= w->shown_nofailover;
 	m->tags.nosync |= ha_effective_nosync(&v, &w->memory);
 	ops_describe_member(&v, m);
+	m->change_pending = n->pg.change_pending;
+	m->start_fails = n->start_fails && !n->pg.change_pending;
 	service_describe_member(n, m);
 	short_lease_describe_member(n, m);
 	m->vip_offer = w->vip.lease.offer;
@@ -334,6 +337,7 @@ static void postgres_action(struct sim *s, int node, const struct ha_action *a)
 				.kind = SM_FENCE, .generation = n->sup.guard.generation });
 		break;
 	case HA_RENAME_FAILED: boot_rename_failed(s, node); break;
+	case HA_CLEAR_OWN_WAL: n->pg.own_wal = false; break;
 	case HA_CLEAR_MARK: n->pg.mark = PG_MARK_NONE; break;
 	case HA_MARK_FAILED: n->pg.mark = PG_MARK_BOOTSTRAP; break;
 	case HA_EXIT:
@@ -405,6 +409,7 @@ static void one(struct sim *s, int node, const struct ha_action *a, bool awaited
 	case HA_RESTORE_JOB: ops_action(s, node, a); break;
 	case HA_RENAME_FAILED:
 	case HA_CLEAR_MARK:
+	case HA_CLEAR_OWN_WAL:
 	case HA_MARK_FAILED:
 	case HA_STOP_PG:
 	case HA_FOLLOW_RELOAD:

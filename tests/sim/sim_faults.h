@@ -30,7 +30,8 @@
 	X(OP_RESTORE) X(OP_PG_UPGRADE) X(OP_BACK) \
 	X(VOLUME_FAILS) X(ADDRESS_LOST) X(OTHER_COLLATION) X(OP_STOP) X(OP_STOP_MEMBER) \
 	X(LINK_DOWN) X(POOLER_DOWN) X(KILL_VIP) X(STOP_VIP) \
-	X(KILL_HEARTBEAT) X(STOP_HEARTBEAT) X(OP_LEAVE) X(SITE_PROMOTED)
+	X(KILL_HEARTBEAT) X(STOP_HEARTBEAT) X(OP_LEAVE) X(SITE_PROMOTED) \
+	X(SINGLE_USER) X(PROMOTED_BY_HAND) X(MINOR_UPDATE) X(BAD_SETTING)
 /* clang-format on */
 
 enum sim_fault_kind {
@@ -70,6 +71,8 @@ struct settings;
 /* A new version of the dynamic configuration. */
 void faults_change_config(
 	struct sim *s, void (*edit)(struct settings *set, uint32_t arg), uint32_t arg);
+/* sim_by_hand.c */
+void by_hand_fault(struct sim *s, const struct sim_fault *f, bool begin);
 void faults_plan(struct sim *s, struct rng *r);
 void fault_event(struct sim *s, unsigned index, bool begin);
 /* Ends every fault that is still on, also those that last for ever. */

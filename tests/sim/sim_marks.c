@@ -70,7 +70,7 @@ static void take_over_files(struct sim *s, int node, int from)
 	p->checkpoint_tli = src->checkpoint_tli;
 	p->control = PG_DB_IN_ARCHIVE_RECOVERY;
 	p->standby_signal = true;
-	p->wounded = p->damaged = false;
+	p->wounded = p->damaged = p->own_wal = false;
 	p->restore_mark = src->restore_mark;
 }
 

@@ -117,7 +117,9 @@ void pg_spawn(struct sim *s, int node, uint32_t kind)
 	marks_check_spawn(s, node);
 	if (p->fresh && !p->pitr)
 		kind = PG_START_PRIMARY;
-	p->fresh = p->upgrading = false;
+	p->fresh = p->upgrading = p->lacks_receiver = p->change_pending = false;
+	p->own_wal |= kind == PG_START_STANDBY && s->nodes[node].w.memory.stray.own_wal &&
+		      !p->standby_signal;
 	p->kind = kind;
 	p->started_ms = s->now_ms;
 	p->promote_file = p->hung = p->frozen = p->stuck = p->streaming = p->looks = false;

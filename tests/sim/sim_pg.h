@@ -54,7 +54,7 @@ struct sim_pg {
 	bool dir_exists, dir_empty, standby_signal, can_rewind, damaged;
 	enum pg_mark mark;
 	bool wounded; /* pg_rewind began and did not end */
-	bool backup_label;
+	bool backup_label, own_wal;
 	int sysid;	  /* 0 = none */
 	bool pitr;	  /* restored by a custom bootstrap: it ends its recovery by itself */
 	bool fresh;	  /* initdb's: the next start finds no standby.signal, whatever is asked */
@@ -81,7 +81,8 @@ struct sim_pg {
 	int64_t still_ms, thawed_ms; /* frozen since, until */
 	enum exit_class doomed;	     /* killed while it waited for the disk */
 	bool promote_file;
-	bool stuck; /* a fast shutdown does not end */
+	bool lacks_receiver, change_pending; /* until its next start */
+	bool stuck;			     /* a fast shutdown does not end */
 	enum pg_stop_mode stop_mode;
 	int64_t first_ack_ms, last_ack_ms;
 	int64_t deaf_since_ms; /* 0 = it answers */

@@ -121,6 +121,7 @@ static void view_files(const struct sim *s, int node, int64_t now)
 	f->dir_exists = p->dir_exists;
 	f->dir_readable = p->dir_exists;
 	f->dir_empty = p->dir_empty;
+	f->own_wal = p->own_wal;
 	f->standby_signal = p->standby_signal;
 	f->major = p->dir_empty ? 0 : 15;
 	bool copied = p->mark != PG_MARK_COPYING || !p->damaged;
@@ -300,6 +301,8 @@ void view_build(struct sim *s, int node, struct ha_view *v, const struct ha_resu
 		v->service = w->service.facts;
 	v->service.lacks_vip =
 		s->cfg.vip == SIM_VIP_LEADER && w->vip.lease.offer == VIP_OFFER_FAILS;
+	v->blocking_update = n->pg.lacks_receiver ? 150099 : 0;
+	v->change_pending = n->pg.change_pending;
 	topo_view(s, node, v);
 	unkind_view(s, node, v, &scratch.sql);
 	v->request = w->request;

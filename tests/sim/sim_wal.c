@@ -93,8 +93,9 @@ static void tick(struct sim *s, int node, int64_t generation)
 	p->backlog &= s->nodes[node].replay_slow;
 	int u = p->upstream;
 	bool found = u >= 0 && (u >= SIM_NODES || p->upstream_address == s->nodes[u].address);
-	bool can = found && !p->backlog && sends(s, u) && unkind_link_open(s, node, u) &&
-		   unkind_link_open(s, u, node) && pg_can_stream(s, node, u);
+	bool can = found && !p->backlog && !p->lacks_receiver && sends(s, u) &&
+		   unkind_link_open(s, node, u) && unkind_link_open(s, u, node) &&
+		   pg_can_stream(s, node, u);
 	/* The history files come first, also from one that it then cannot stream from. */
 	if (u >= 0 && !p->streaming && sends(s, u) && unkind_link_open(s, node, u) &&
 		unkind_link_open(s, u, node) && p->sysid == s->nodes[u].pg.sysid &&

@@ -181,6 +181,8 @@ void detect_postgres(struct explain *ex)
 	const struct pg_sql *f = &srv->probe.facts;
 	bool broken = detect_remote_replaced(ex) || detect_broken_replica(ex);
 	bool explained = broken || ex->g->mem->stop.done || detect_agent_waits(ex);
+	if (ex->g->mem->stray.blocks_race && !ex->g->mem->timeline.diverged)
+		condition_holds(&ex->conditions, CONDITION_WAL_WRITTEN_BY_HAND, .count = 0);
 	if (!broken && !srv->hang.pulse.lasting)
 		detect_queries_fail(ex);
 	detect_outage(ex);

@@ -63,6 +63,8 @@ bool finish_cycle(struct step *s)
 {
 	bool leader = s->has_lock && s->v->lock == LOCK_HELD && !plan_has(s, HA_RELEASE);
 	bool map_late = map_waits(s);
+	if (s->m->stray.own_wal_refuted)
+		plan_add(s, HA_CLEAR_OWN_WAL);
 	if (slots_may_run(s)) {
 		plan_add(s, HA_SYNC_SLOTS);
 		if (!s->v->callbacks_called && !plan_has(s, HA_CALLBACK)) {

@@ -117,6 +117,11 @@ void pgctx_set_callback(struct pgctx *p, enum pg_callback callback)
 	p->callback_pending = callback;
 }
 
+void pgctx_set_own_wal(struct pgctx *p, bool own_wal)
+{
+	p->own_wal = own_wal;
+}
+
 void pgctx_set_promote_committed(struct pgctx *p, bool committed)
 {
 	p->promote_committed = committed;

@@ -231,6 +231,12 @@ void upkeep_clear_mark(struct server *srv)
 	observe_mark_cleared(srv);
 }
 
+void upkeep_clear_own_wal(struct server *srv)
+{
+	host_files(&srv->host, FILES_REMOVE, 0, 0, 0, 0, OWN_WAL_FILE, sizeof(OWN_WAL_FILE), 30000,
+		on_mark_written, srv);
+}
+
 void upkeep_mark_failed(struct server *srv)
 {
 	host_files(&srv->host, FILES_MARK, 0, 0, 0, PG_MARK_BOOTSTRAP, NULL, 0, 30000,

@@ -788,11 +788,22 @@ static void test_single_user_mode_by_hand(void **state)
 		before->sql.valid = false;
 		before->v.proc = PG_PROC_NONE;
 		fx_run(before);
-		f->m.stray = before->m.stray;
+		f->files.valid = true;
+		f->files.own_wal = before->m.stray.own_wal; /* only the file outlasts the worker */
 		free(before);
 		fx_peer(f, "c", 1000);
 		assert_int_equal(wins(f), cloned);
 	}
+}
+
+/* X255: the member is found running as a primary, on the timeline of another leader. */
+static void test_start_by_hand(void **state)
+{
+	(void)state;
+	struct fx *f = racer(SYNC_QUORUM, "b", 1, "a", "c");
+	fx_pg(f, 'P');
+	f->sql.timeline = 1;
+	assert_false(wins(f));
 }
 
 static void test_effective_tags(void **state)
@@ -929,6 +940,7 @@ int main(void)
 		cmocka_unit_test(test_peer_promoted_by_hand),
 		cmocka_unit_test(test_own_promotion_by_hand),
 		cmocka_unit_test(test_single_user_mode_by_hand),
+		cmocka_unit_test(test_start_by_hand),
 		cmocka_unit_test(test_effective_tags),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -164,6 +164,7 @@ void restart_is_awaited(struct step *s, int64_t timeout_ms);
 void start_failures_forget(struct step *s);
 void crash_recovery_forget(struct step *s);
 void rewind_trigger(struct step *s);
+void rewind_check_before_streaming(struct step *s);
 void rewind_forget(struct step *s);
 void rewind_source_is_ready(struct step *s);
 void rewind_check_confirmed(struct step *s);

@@ -91,6 +91,14 @@ void rewind_trigger(struct step *s)
 	s->m->rewind.checked_ms = 0;
 }
 
+/* A WAL receiver would overwrite this member's own WAL, and so hide it from the check (X43). */
+void rewind_check_before_streaming(struct step *s)
+{
+	s->m->rewind.recovered_unchecked = true;
+	if (s->m->rewind.state == REWIND_INITIAL || s->m->rewind.state == REWIND_NOT_NEED)
+		rewind_trigger(s);
+}
+
 void rewind_forget(struct step *s)
 {
 	s->m->rewind.state = REWIND_INITIAL;

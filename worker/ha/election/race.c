@@ -16,10 +16,11 @@ static enum may primary_may(struct step *s)
 		return !s->c->init_present || str_eq(s->c->init, s->v->system_id) ? MAY_YES
 										  : MAY_NO;
 	int64_t tli = my_timeline(s);
-	if (stray_timeline_is_certain(s)) {
+	if (stray_timeline_is_certain(s) || (s->sync_active && s->m->stray.own_wal)) {
 		plan_note(s, HA_LOG_WARNING,
-			"not taking the leader key: this server was promoted by hand, and may lack "
-			"acknowledged commits rule=X255");
+			"not taking the leader key: this server was %s by hand, and may lack "
+			"acknowledged commits rule=X255",
+			stray_timeline_is_certain(s) ? "promoted" : "started");
 		return MAY_NO;
 	}
 	if (tli < cluster_timeline(s->c)) {
@@ -119,7 +120,7 @@ static enum may standby_may(struct step *s)
 		enum may may = manual_race_begin(s);
 		return may == MAY_GO_ON ? MAY_NO : may;
 	}
-	if (s->quorum_active && s->m->stray.wrote_on_same_timeline) {
+	if (s->quorum_active && s->m->stray.own_wal) {
 		plan_note(s, HA_LOG_WARNING,
 			"not taking part in the leader race: this server has run outside of "
 			"recovery, so its LSN does not show which commits it has rule=X255");

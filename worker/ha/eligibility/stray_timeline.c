@@ -1,4 +1,4 @@
-/* A standby that was promoted by hand, in a cluster that has lost its leader (X255).
+/* A standby that was promoted or started by hand, in a cluster that has lost its leader (X255).
  *
  * Its later timeline and its own WAL make it look ahead of the others, although it may lack commits
  * that only they have acknowledged. So the leader race compares the LSN at which it was promoted.
@@ -40,28 +40,80 @@ static void note_switch_point(struct step *s)
 	}
 }
 
-/* Whether this stopped member of the quorum last ran as a primary, on a timeline that another
- * member began. Somebody has then started it without standby.signal, for example in single-user
- * mode. Its own WAL continues the leader's timeline, so nothing tells how much of its LSN it has
- * received. */
-static bool ran_outside_recovery(const struct step *s)
+/* Whether another member is the last leader, and has begun the latest timeline. */
+static bool another_member_leads_on(const struct step *s, int64_t timeline)
 {
 	const struct cluster *c = s->c;
-	const struct pg_files *f = s->v->files;
-	bool as_primary = f->control.valid && (f->control.state == PG_DB_SHUTDOWNED ||
-						      pg_control_shows_crash(&f->control));
+	const char *led = s->sync_active ? c->sync_leader : s->m->seen.leader;
+	const struct pg_upgrade *upgrade = pgu_peek(c);
 	bool began_it = c->history_count > 0 &&
 			str_eq(c->history[c->history_count - 1].new_leader, s->v->name);
-	return !s->pg_there && f->valid && as_primary && !f->backup_label && !f->standby_signal &&
-	       !f->recovery_conf && s->quorum_active && history_applies(s) && !began_it &&
-	       f->control.checkpoint_tli == last_recorded(c) &&
-	       !str_eq(c->sync_leader, s->v->name) && cluster_sync_matches(c, s->v->name);
+	/* The replicas of a major upgrade get the leader's pg_control. */
+	return history_applies(s) && timeline == last_recorded(c) && !began_it && led[0] != '\0' &&
+	       !str_eq(led, s->v->name) && (upgrade == NULL || pgu_ended(upgrade));
+}
+
+/* Somebody has started this server without standby.signal, for example in single-user mode. Its own
+ * WAL then continues the leader's timeline, so nothing tells how much of its LSN it has received.
+ * Until its first checkpoint, a promoted server has the old timeline in pg_control too. */
+static bool ran_outside_recovery(const struct step *s)
+{
+	const struct pg_files *f = s->v->files;
+	if (s->pg_there)
+		return s->v->sql->valid && !s->v->sql->in_recovery && s->sync_active &&
+		       another_member_leads_on(s, s->v->sql->timeline);
+	/* A former leader has published the LSN of its shutdown checkpoint. */
+	return f->valid && pg_files_last_ran_as_primary(f) && s->m->stray.seen.timeline == 0 &&
+	       (f->control.checkpoint_lsn != s->c->last_lsn || s->c->last_lsn == 0) &&
+	       another_member_leads_on(s, f->control.checkpoint_tli);
+}
+
+/* A WAL receiver also streams for a server that cannot replay what it gets. */
+static bool follows_upstream(struct step *s)
+{
+	const struct pg_sql *sql = s->v->sql;
+	struct ha_stray_memory *m = &s->m->stray;
+	if (!sql->valid || !sql->in_recovery || !sql->receiver_streaming)
+		return false;
+	if (m->streamed_lsn == 0)
+		m->streamed_lsn = sql->replay_lsn;
+	return sql->replay_lsn > m->streamed_lsn || sql->replay_lsn == sql->latest_end_lsn;
+}
+
+/* The evidence is pg_control until the server is started, and OWN_WAL_FILE from then on. */
+static void remember_own_wal(struct step *s)
+{
+	const struct pg_files *f = s->v->files;
+	struct ha_stray_memory *m = &s->m->stray;
+	bool known = m->own_wal;
+	bool settled = f->valid && (!s->pg_there || !pg_files_last_ran_as_primary(f));
+	m->own_wal =
+		ran_outside_recovery(s) || (f->valid && f->own_wal) || (m->own_wal && !settled);
+	if (!m->own_wal || !s->pg_there)
+		m->streamed_lsn = 0;
+	bool refuted = m->own_wal && ((s->has_lock && s->primary) || follows_upstream(s));
+	m->own_wal_refuted = refuted && f->valid && f->own_wal;
+	m->own_wal &= !refuted;
+	if (m->own_wal && (!known || s->m->rewind.recovered_unchecked))
+		rewind_check_before_streaming(s);
+	m->blocks_race =
+		s->quorum_active && (m->own_wal || (s->unlocked && stray_timeline_is_possible(s) &&
+							   !stray_timeline_is_certain(s)));
+}
+
+/* The member key outlasts a worker. */
+static void recall_promotion(struct step *s)
+{
+	const struct member *me = cluster_member_peek(s->c, s->v->name);
+	if (s->m->started_ms == 0 && me != NULL)
+		s->m->stray.seen = me->stray;
 }
 
 void stray_timeline_remember(struct step *s)
 {
 	const struct pg_sql *sql = s->v->sql;
 	struct ha_stray_memory *m = &s->m->stray;
+	recall_promotion(s);
 	/* A lower timeline alone proves no rewind: a restarted standby replays it again. */
 	bool rewound = sql->valid && sql->receiver_streaming && sql->timeline != m->seen.timeline;
 	if (s->has_lock || rewound || m->seen.timeline <= last_recorded(s->c))
@@ -73,11 +125,7 @@ void stray_timeline_remember(struct step *s)
 	else if (sql->valid && !sql->in_recovery && m->standby_generation == s->v->generation &&
 		 stray_timeline_is_possible(s))
 		m->seen.timeline = sql->timeline;
-	if (s->has_lock || (sql->valid && sql->receiver_streaming))
-		m->wrote_on_same_timeline = false;
-	/* Until its first checkpoint, a promoted server has the old timeline in pg_control. */
-	else if (m->seen.timeline == 0 && ran_outside_recovery(s))
-		m->wrote_on_same_timeline = true;
+	remember_own_wal(s);
 	if (stray_timeline_is_certain(s))
 		note_switch_point(s);
 }

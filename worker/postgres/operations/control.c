@@ -181,6 +181,13 @@ static void restore_hba(struct seq_start *s)
 	co_files(&s->co, FILES_RESTORE_CONFIGS, 0, 0, 0, tail.data, tail.len, FILES_MS);
 }
 
+/* A start as a standby erases what pg_control says of the last run. */
+static bool must_note_own_wal(const struct seq_start *s)
+{
+	return s->p->own_wal && s->role != PG_ROLE_PRIMARY && !s->files.own_wal &&
+	       pg_files_last_ran_as_primary(&s->files);
+}
+
 void seq_start_step(struct co *co)
 {
 	struct seq_start *s = (struct seq_start *)co;
@@ -206,6 +213,13 @@ void seq_start_step(struct co *co)
 	CO_WAIT(co);
 	if (!co->ok)
 		goto failed;
+	if (must_note_own_wal(s)) {
+		co_files(co, FILES_WRITE_ATOMIC, 0, 0, 0, OWN_WAL_FILE, sizeof(OWN_WAL_FILE),
+			FILES_MS);
+		CO_WAIT(co);
+		if (!co->ok)
+			goto failed;
+	}
 	if (s->role != PG_ROLE_PRIMARY && s->files.control.valid) {
 		co_files(co, FILES_TIMELINES_DROP, 0,
 			p->set->standby_cluster && p->set->standby_host[0] != '\0',

@@ -16,10 +16,11 @@
 #include "worker/postgres/operations/branch.h"
 #include "worker/postgres/operations/waldump.h"
 
-#define FILES_MS      30000
-#define RECORD_HEADER 24 /* of a WAL record: its length, its checksum */
-#define FIRST_RECORD  48 /* end of recovery, with its time */
-#define SQL_MS	      5000
+#define FILES_MS	  30000
+#define RECORD_HEADER	  24  /* of a WAL record: its length, its checksum */
+#define FIRST_RECORD	  48  /* end of recovery, with its time */
+#define CHECKPOINT_RECORD 256 /* at most, with a page header */
+#define SQL_MS		  5000
 
 static struct seq_divergence_check *check_of(struct co *part)
 {
@@ -113,11 +114,14 @@ static bool ahead_of_remote_standby(const struct seq_divergence_check *s)
  * shut down as a primary has a last record of its own there. */
 static void prepare_wal(struct seq_divergence_check *s)
 {
+	const struct pg_files *f = &s->local.control.files;
 	s->wal = (struct seq_same_wal){ .p = s->p,
 		.timeline = (uint32_t)s->local.timeline,
 		.history = buf_str(&s->leader_history),
 		.latest_timeline = (uint32_t)s->leader_timeline,
 		.in_recovery = s->local.in_recovery,
+		.wrote_end =
+			f->own_wal && s->local.lsn - f->control.checkpoint_lsn < CHECKPOINT_RECORD,
 		.begin = branch_begin(buf_str(&s->leader_history), s->local.timeline),
 		.end = s->local.lsn + (s->local.was_shutdown ? RECORD_HEADER : 0),
 		.segment = s->local.control.files.control.wal_segment_size };
@@ -281,6 +285,26 @@ static void records_step(struct co *co)
 	CO_END(co);
 }
 
+/* pg_rewind takes all WAL before the switch point for common. A server that was run by hand may
+ * have parted earlier, and pg_rewind would then fail or leave it inconsistent (X255). */
+static void before_fork_step(struct co *co)
+{
+	struct seq_divergence_check *s = check_of(co);
+	CO_BEGIN(co);
+	s->fresh = false;
+	prepare_wal(s);
+	s->wal.end = s->fork;
+	s->wal.wrote_end = true;
+	co_call(co, &s->wal.co, seq_same_wal_step);
+	CO_WAIT(co);
+	if (!co->ok)
+		CO_RETURN(co, false, "could not compare the local WAL with the leader's: %s",
+			co->note);
+	if (s->wal.result == SAMEWAL_OTHER)
+		s->verdict = DIVERGENCE_TWIN;
+	CO_END(co);
+}
+
 /* ---- the verdict ---- */
 
 static bool interrupted(const struct seq_divergence_check *s)
@@ -367,6 +391,11 @@ void seq_divergence_check_step(struct co *co)
 	}
 	if (co->ok && s->verdict == DIVERGENCE_NONE) {
 		co_call(co, &s->part, records_step);
+		CO_WAIT(co);
+	} else if (co->ok && s->verdict == DIVERGENCE_REWINDABLE && !interrupted(s) &&
+		   !s->other_branch && s->local.control.files.own_wal &&
+		   s->local.timeline < s->leader_timeline) {
+		co_call(co, &s->part, before_fork_step);
 		CO_WAIT(co);
 	}
 	if (co->ok)

@@ -131,7 +131,7 @@ void seq_same_wal_step(struct co *co)
 		CO_WAIT(co);
 		if (local_read_failed(co))
 			CO_RETURN(co, false, "%s: %s", s->path, co->note);
-		if (co->ok && s->in_recovery) {
+		if (co->ok && s->in_recovery && !s->wrote_end) {
 			s->result = SAMEWAL_UNKNOWN;
 			continue;
 		}

@@ -18,6 +18,7 @@ struct seq_same_wal {
 	const char *history; /* of the leader's timeline, which is latest_timeline */
 	uint32_t latest_timeline;
 	bool in_recovery; /* the local server is a standby */
+	bool wrote_end;	  /* it wrote its last record itself, into the file of its timeline */
 	enum same_wal result;
 	/* private */
 	unsigned look;

@@ -65,6 +65,7 @@ enum err_code probe_data_dir(const struct fs *fs, struct pg_files *out, struct e
 	out->backup_label = there(dir, "backup_label");
 	out->promote = there(dir, "promote");
 	out->recovery_conf = there(dir, "recovery.conf");
+	out->own_wal = there(dir, OWN_WAL_FILE);
 	out->major = read_major(dir);
 	out->open_pid = pmpid_open_pid(dir, &out->stopping);
 	pgcontrol_read(dir, &out->control);
