@@ -40,7 +40,8 @@ static bool detect_broken_replica(struct explain *ex)
 		condition_holds(&ex->conditions, entry_of_fault(&mem->repair), .reason = text,
 			.member = ex->server->pg.following);
 	else if (mem->timeline.diverged && mem->timeline.told)
-		condition_holds(&ex->conditions, CONDITION_DIVERGED, .count = 0);
+		condition_holds(&ex->conditions, CONDITION_DIVERGED,
+			.reason = task_rewind_cause(ex->server));
 	else
 		return false;
 	return true;

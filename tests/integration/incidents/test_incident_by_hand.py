@@ -25,7 +25,7 @@ def test_single_user_mode_is_remembered_across_restarts(make):
     n0, current, lagging = c.members
     wait_promise(c, ["n1", "n2"], 1)
     cut_off(n0, lagging)
-    n0.sql("CREATE TABLE acknowledged ()")
+    n0.sql("CREATE TABLE acknowledged (i int)")
     n0.kill_all()
     stop(lagging)
     run_single_user(lagging, "CREATE TABLE by_hand AS SELECT generate_series(1, 5000)")
@@ -58,7 +58,7 @@ def test_a_divergence_below_the_switch_point_is_named(make):
     n0.sql("CREATE TABLE acknowledged AS SELECT generate_series(1, 20000)")
     n0.kill_all()
     stop(lagging)
-    run_single_user(lagging, "CREATE TABLE by_hand ()")
+    run_single_user(lagging, "CREATE TABLE by_hand (i int)")
     lagging.start()
     wait_until(lambda: lagging.try_sql("SELECT pg_is_in_recovery()") == [(True,)], BOUND, "n2 runs as a standby")
     power_off(n0)

@@ -10,6 +10,7 @@
 #include "common/core/clock.h"
 #include "common/core/log.h"
 #include "common/core/str.h"
+#include "common/core/utf8.h"
 #include "common/core/files_msgs.h"
 #include "common/core/supervisor_contract.h"
 #include "worker/postgres/operations/argv.h"
@@ -229,6 +230,11 @@ static void told(struct seq_archive *s)
 		s->archived++;
 		return;
 	}
+	if (s->first_failed[0] == '\0') {
+		memcpy(s->first_failed, s->segment, sizeof(s->first_failed));
+		utf8_copy(s->failure, sizeof(s->failure), s->co.note);
+	}
+	s->unanswered |= !archive_job_exited(&s->co);
 	s->failed++;
 	s->lost_ms += clock_boot_ms() - s->began_ms;
 	log_error("could not archive WAL segment %s exit_code=%d: %s", s->segment, s->co.exit_code,
@@ -247,8 +253,8 @@ void seq_archive_step(struct co *co)
 	CO_BEGIN(co);
 	s->archived = 0;
 	s->lost_ms = 0;
-	s->asked = s->permitted = s->all_done = false;
-	s->command[0] = '\0';
+	s->asked = s->permitted = s->all_done = s->unanswered = false;
+	s->first_failed[0] = s->command[0] = '\0';
 	/* Never two at a time: an earlier worker's command may still copy. */
 	if (co_job_adopt(co, "archive_command"))
 		CO_WAIT(co);
@@ -271,6 +277,7 @@ void seq_archive_step(struct co *co)
 			co_call(co, &s->setting.co, seq_setting_step);
 			CO_WAIT(co);
 			if (co->ok && is_on(s->setting.value)) {
+				s->always = str_eq(s->setting.value, "always");
 				s->setting.name = "archive_command";
 				s->setting.retries = SETTING_RETRIES;
 				co_call(co, &s->setting.co, seq_setting_step);

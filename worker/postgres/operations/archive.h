@@ -29,7 +29,12 @@ struct seq_archive {
 	uint32_t last_timeline;
 	const char *why; /* completes "timeline N ..." in the log */
 	unsigned archived, failed, withheld;
+	/* The oldest segment that failed, and why. `unanswered`: some command did not exit with an
+	 * error of its own, but hung, was killed or could not be run. */
+	char first_failed[40], failure[160];
+	bool unanswered;
 	bool all_done; /* no segment waits any more */
+	bool always;   /* archive_mode is always, so standbys archive the same segments */
 	/* private */
 	struct seq_setting setting;
 	bool asked; /* which command */

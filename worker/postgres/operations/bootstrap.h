@@ -170,6 +170,8 @@ struct seq_crash {
 };
 void seq_crash_step(struct co *co);
 
+#define REWIND_CAUSE_BYTES 230
+
 /* The caller clears the struct, and sets the first group of fields. */
 struct seq_rewind {
 	struct co co;
@@ -178,6 +180,8 @@ struct seq_rewind {
 	bool leader_checkpointed; /* its member key has no checkpoint_after_promote */
 	bool remove_failed;	  /* the settings allow the removal of the data directory */
 	bool failed_before;	  /* failed_by_itself of an earlier attempt */
+	/* Of the first attempt that failed; this one sets it if it is empty. */
+	char first_failure[REWIND_CAUSE_BYTES];
 	struct seq_rewind_space space;
 	/* with a false result */
 	bool failed_by_itself;	 /* pg_rewind reported an error, and nothing else is to blame */

@@ -8,6 +8,7 @@
 #include "common/core/files_msgs.h"
 #include "common/core/log.h"
 #include "common/core/str.h"
+#include "common/core/utf8.h"
 #include "common/ext/json.h"
 #include "worker/postgres/operations/bootstrap.h"
 
@@ -134,6 +135,28 @@ static bool still_diverged(struct co *co, struct seq_rewind *s)
 	return false;
 }
 
+/* A segment before the switch point is part of the cluster's history, and without it no backup can
+ * be restored beyond it. The later ones have only WAL that the rewind is meant to discard.
+ *
+ * A command that has refused twice does not hold the rewind up if the user allows the removal of
+ * the whole directory, if commits wait for a standby, or if another member may have archived the
+ * same file. A command that gave no answer has not refused. */
+static bool waits_for_archive(const struct seq_rewind *s)
+{
+	const struct seq_archive *a = &s->archive;
+	uint32_t size = s->check.local.control.files.control.wal_segment_size;
+	char fork[25];
+	if (a->first_failed[0] == '\0')
+		return false;
+	if (s->check.fork != 0 && size != 0) {
+		archive_segment_name(fork, 0, s->check.fork, size);
+		if (strncmp(a->first_failed + 8, fork + 8, 16) >= 0)
+			return false;
+	}
+	bool strict = s->p->set->sync_strict && settings_sync_mode(s->p->set) != SYNC_OFF;
+	return a->unanswered || !(s->remove_failed || strict || a->always);
+}
+
 /* The check that led here may be old, or about an earlier leader. So it is repeated on the stopped
  * server, against the source that pg_rewind will use. */
 static void evidence_step(struct co *co)
@@ -160,6 +183,12 @@ static void evidence_step(struct co *co)
 		if (s->archive.failed == 0)
 			break;
 	}
+	if (waits_for_archive(s))
+		CO_RETURN(co, false,
+			"it would remove WAL segment %s, for which archive_command fails (%s). "
+			"Repair the archive. Or give that segment up: rename its .ready file in "
+			"pg_wal/archive_status to .done",
+			s->archive.first_failed, s->archive.failure);
 	if (!evidence_is_fresh(&s->evidence, EVIDENCE_DIVERGED, clock_boot_ms())) {
 		check_divergence(co, s);
 		CO_WAIT(co);
@@ -320,6 +349,19 @@ static void failed_step(struct co *co)
 	CO_END(co);
 }
 
+/* A repeated pg_rewind often fails only because of what the first one has left behind. */
+static void note_failure(struct seq_rewind *s, const char *text)
+{
+	char latest[sizeof(s->first_failure)];
+	utf8_copy(latest, sizeof(latest), text);
+	if (s->first_failure[0] == '\0' && !s->co.cancelled)
+		memcpy(s->first_failure, latest, sizeof(latest));
+	if (s->first_failure[0] == '\0' || str_eq(s->first_failure, latest))
+		utf8_copy(s->failure, sizeof(s->failure), text);
+	else
+		snprintf(s->failure, sizeof(s->failure), "%s; then: %s", s->first_failure, latest);
+}
+
 void seq_rewind_step(struct co *co)
 {
 	struct seq_rewind *s = (struct seq_rewind *)co;
@@ -361,7 +403,7 @@ run:
 	CO_WAIT(co);
 	s->rewound = co->ok;
 	if (!co->ok)
-		snprintf(s->failure, sizeof(s->failure), "%s", co->note);
+		note_failure(s, co->note);
 	co_files(co, FILES_REWIND_END, 0, 0, 0, NULL, 0, REMOVE_MS);
 	CO_WAIT(co);
 	if (!co->ok)

@@ -50,6 +50,7 @@ struct tasks {
 	struct co failed;
 	bool kept_running;  /* the restart was given up before PostgreSQL was stopped */
 	bool rewind_failed; /* by itself, and only attempts to repeat it have run since */
+	char rewind_cause[REWIND_CAUSE_BYTES]; /* why the first of the attempts failed */
 	struct co *running;
 	struct ha_task_args args;
 	/* Ticket that wakes the bootstrap when its request for the leader key has a result. */
@@ -113,6 +114,25 @@ static void restart_done(struct server *srv, const struct co *co)
 		co->result_ok && !srv->tasks->start.still_starting, code, text, srv->arg);
 }
 
+static void remember_rewind(struct server *srv, enum ha_task ended, const struct co *co)
+{
+	if (ended != TASK_REWIND || co->result_ok || srv->tasks->rewind.gave_up)
+		srv->tasks->rewind_failed = false;
+	else
+		srv->tasks->rewind_failed |= srv->tasks->rewind.failed_by_itself;
+	if (ended == TASK_REWIND && !co->result_ok)
+		memcpy(srv->tasks->rewind_cause, srv->tasks->rewind.first_failure,
+			REWIND_CAUSE_BYTES);
+	else if (ended == TASK_REWIND || ended == TASK_CLONE || ended == TASK_REINIT ||
+		 ended == TASK_PROMOTE)
+		srv->tasks->rewind_cause[0] = '\0';
+}
+
+const char *task_rewind_cause(const struct server *srv)
+{
+	return srv->tasks->rewind_cause;
+}
+
 static void on_done(struct co *co, void *arg)
 {
 	struct server *srv = arg;
@@ -130,10 +150,7 @@ static void on_done(struct co *co, void *arg)
 					   : verdict == DIVERGENCE_NONE	    ? REWIND_NOT_NEED
 									    : REWIND_CHECK;
 	}
-	if (ended != TASK_REWIND || co->result_ok || srv->tasks->rewind.gave_up)
-		srv->tasks->rewind_failed = false;
-	else
-		srv->tasks->rewind_failed |= srv->tasks->rewind.failed_by_itself;
+	remember_rewind(srv, ended, co);
 	/* Close the connection to the leader, or each standby would occupy one permanently. */
 	pgc_close(&srv->pg.remote);
 	if (srv->pg.promote_committed)
@@ -264,6 +281,7 @@ static void start_rewind(struct server *srv, const struct pg_target *leader, boo
 		.space = { .p = &srv->pg, .local_lsn = srv->files.control.checkpoint_redo },
 		.remove_failed = remove_failed,
 		.failed_before = srv->tasks->rewind_failed };
+	memcpy(srv->tasks->rewind.first_failure, srv->tasks->rewind_cause, REWIND_CAUSE_BYTES);
 	start(srv, &srv->tasks->rewind.co, seq_rewind_step);
 }
 

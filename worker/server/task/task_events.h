@@ -7,3 +7,5 @@ const char *task_label(enum ha_task task); /* a noun, such as "base backup" */
 void task_record_start(struct server *srv, const struct task_order *order);
 /* Call before srv->task is cleared. */
 void task_record_end(struct server *srv, const struct co *co);
+/* In task.c. Why the first of the recent attempts of pg_rewind failed; "" = none has. */
+const char *task_rewind_cause(const struct server *srv);
