@@ -1,14 +1,13 @@
-/* What a TLS listener needs: files read and proven usable, and OpenSSL's cipher words as GnuTLS
- * priorities. Api process. */
+/* What a TLS listener needs: files read and proven usable. Api process. */
 #pragma once
 #include <stdbool.h>
 #include <stdint.h>
 #include <gnutls/gnutls.h>
 
 #include "api/settings_rest.h"
+#include "common/config/ciphers.h"
 #include "common/core/buf.h"
 
-#define TLS_PRIORITIES_MAX   1024
 #define TLS_FINGERPRINT_TEXT 65
 
 struct tls_files {
@@ -29,12 +28,6 @@ MUST_USE enum err_code tls_files_read(
 /* Certificate and key belong together, the authorities can be read, the priorities are known. */
 MUST_USE enum err_code tls_check(const struct tls_files *f, const struct api_settings *s,
 	const char *priorities, struct err *err);
-/* The list governs TLS 1.2; 1.3 is always offered. NULL or "" = the library's choice. GnuTLS
- * chooses key exchange, cipher and MAC on their own, so a list of single suites may allow their
- * other combinations. Words that are not known are passed over and named in *unknown. ERR_INVAL: no
- * cipher is left. */
-MUST_USE enum err_code tls_priorities(const char *ciphers, char out[static TLS_PRIORITIES_MAX],
-	struct buf *unknown, struct err *err);
 /* The SHA-256 of the server's certificate, as a browser shows it; "" = unknown. */
 void tls_fingerprint(const struct tls_files *f, char out[static TLS_FINGERPRINT_TEXT]);
 /* For gnutls_session_set_verify_function. */

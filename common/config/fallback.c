@@ -3,6 +3,7 @@
 
 #include <string.h>
 
+#include "common/config/ciphers.h"
 #include "common/config/dynamic.h"
 #include "common/config/fast_failover.h"
 #include "common/config/fit.h"
@@ -71,6 +72,22 @@ static bool is_slot_name(const json_t *value)
 	return json_text(value, text, sizeof(text));
 }
 
+static bool is_cipher_list(const json_t *value)
+{
+	AUTO(buf) unknown = BUF_INIT(TLS_PRIORITIES_MAX);
+	char priorities[TLS_PRIORITIES_MAX];
+	struct err err = ERR_INIT;
+	return json_is_string(value) &&
+	       tls_priorities(json_string_value(value), priorities, &unknown, &err) == ERR_OK;
+}
+
+/* For a setting whose invalid value is refused elsewhere, and whose misspelled name is not. */
+static bool is_anything(const json_t *value)
+{
+	(void)value;
+	return true;
+}
+
 static const struct guarded {
 	const char *path; /* in the table of settings */
 	const char *effect;
@@ -99,6 +116,7 @@ static const struct guarded {
 	{ DYNAMIC "last_leader_timeout", "the default applies", NULL },
 	{ DYNAMIC "primary_hang_timeout", "the default applies", is_stuck_timeout },
 	{ DYNAMIC "primary_outage_timeout", "the default applies", is_stuck_timeout },
+	{ DYNAMIC "service_check_interval", "the default applies", is_stuck_timeout },
 	{ DYNAMIC "fast_failover", "a failover takes the whole ttl", is_fast_failover },
 	{ DYNAMIC "slot_wal_budget", "replication slots can fill the disk", is_budget },
 	{ DYNAMIC "manage_synchronized_standby_slots",
@@ -106,6 +124,10 @@ static const struct guarded {
 	{ "watchdog", "a member without a watchdog may lead", NULL },
 	{ "watchdog.mode", "a member without a watchdog may lead", is_watchdog_mode },
 	{ "restapi.verify_client", "the REST API asks for no client certificate", NULL },
+	{ "restapi.ciphers", "the REST API keeps its previous or default ciphers", is_cipher_list },
+	{ "restapi.certfile", "the REST API has no TLS", is_anything },
+	{ "postgresql.pre_promote", "no script runs before a promotion", is_anything },
+	{ "tags.nofailover", "this member may be promoted", is_anything },
 };
 
 static const char *shown(const char *path)
@@ -148,6 +170,29 @@ static const char *misspelling(const struct guarded *g, const json_t *root)
 			return key;
 	}
 	return NULL;
+}
+
+bool fallback_find_adjusted(const json_t *dynamic, const struct settings *set, struct buf *out)
+{
+	const struct {
+		const char *key;
+		int64_t used_ms;
+	} timings[] = { { "ttl", set->ttl_ms }, { "retry_timeout", set->retry_timeout_ms } };
+	for (unsigned i = 0; i < ARRAY_LEN(timings); i++) {
+		char text[32];
+		int64_t s;
+		if (!json_text(json_object_get(dynamic, timings[i].key), text, sizeof(text)) ||
+			!str_to_i64(text, &s) || s == timings[i].used_ms / 1000)
+			continue;
+		buf_addf(out,
+			"%s is %lld, which is not possible in this cluster, so %lld s apply and %s",
+			timings[i].key, (long long)s, (long long)(timings[i].used_ms / 1000),
+			s < timings[i].used_ms / 1000
+				? "a failover takes longer"
+				: "the primary survives only a shorter outage of the DCS");
+		return true;
+	}
+	return false;
 }
 
 bool fallback_find(const json_t *local, const json_t *dynamic, struct buf *out)

@@ -6,7 +6,10 @@
 #include <stdbool.h>
 
 #include "common/core/buf.h"
+#include "common/model/settings.h"
 
 /* True: such a setting is invalid or misspelled. `out` then names the first, and what follows from
  * it. local is the configuration as it was written, before validate_fit. Either may be NULL. */
 bool fallback_find(const json_t *local, const json_t *dynamic, struct buf *out);
+/* The same for a timing that is valid, and was adjusted to its limits. */
+bool fallback_find_adjusted(const json_t *dynamic, const struct settings *set, struct buf *out);

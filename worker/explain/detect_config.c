@@ -1,6 +1,7 @@
 /* Conditions of the agent's and PostgreSQL's configuration. Worker process. */
 #include <string.h>
 
+#include "common/config/fallback.h"
 #include "common/ext/json.h"
 #include "common/status/server_version.h"
 #include "worker/explain/explain.h"
@@ -86,11 +87,26 @@ static bool find_omitted_parameter(const struct pgctx *pg, struct buf *out)
 	return false;
 }
 
+/* Without the section, automatic is only the default, and most machines have no device. */
+static bool find_unused_watchdog(const struct explain *ex, struct buf *out)
+{
+	const struct server *srv = ex->server;
+	if (ex->g->set.watchdog_mode != WATCHDOG_AUTOMATIC || !srv->watchdog_wanted ||
+		!srv->watchdog_known || srv->host.watchdog.usable ||
+		json_object_size(json_object_get(ex->config->local.written, "watchdog")) == 0)
+		return false;
+	buf_addf(out, "watchdog.mode is automatic, and this member leads without a watchdog: %.*s",
+		(int)sizeof(srv->host.watchdog.text), srv->host.watchdog.text);
+	return true;
+}
+
 static void detect_fallback(struct explain *ex)
 {
 	AUTO(buf) text = BUF_INIT(ENTRY_TEXT_BYTES);
 	buf_adds(&text, ex->config->fallback);
-	if (text.len > 0 || find_omitted_parameter(&ex->server->pg, &text))
+	if (text.len > 0 || find_omitted_parameter(&ex->server->pg, &text) ||
+		find_unused_watchdog(ex, &text) ||
+		fallback_find_adjusted(ex->config->dynamic, &ex->g->set, &text))
 		condition_holds(
 			&ex->conditions, CONDITION_GUARANTEE_WEAKENED, .reason = buf_str(&text));
 }

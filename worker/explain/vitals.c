@@ -35,6 +35,8 @@ static const char query[] =
 	"'replay_wait', (SELECT wait_event_type || ':' || wait_event FROM a"
 	" WHERE backend_type = 'startup' AND (wait_event_type = 'Lock'"
 	" OR wait_event_type LIKE 'Buffer%' OR wait_event LIKE 'RecoveryConflict%')),"
+	"'unsafe', (SELECT n FROM pg_catalog.unnest('{fsync,full_page_writes}'::text[]) n"
+	" WHERE pg_catalog.current_setting(n) = 'off' LIMIT 1),"
 	"'standby_delay', pg_catalog.current_setting('max_standby_streaming_delay'),"
 	"'read_only', COALESCE((SELECT pg_catalog.split_part(s, '=', 2)"
 	" FROM pg_catalog.pg_db_role_setting, pg_catalog.unnest(setconfig) s"
@@ -256,5 +258,8 @@ void detect_vitals(struct explain *ex)
 			.setting = json_path_str(sample, "setting.place"),
 			.reason = json_path_str(sample, "setting.error"));
 	ex->vitals.watched = cs->holds != holds_before;
+	if (json_path_str(sample, "unsafe") != NULL)
+		condition_holds(
+			cs, CONDITION_NOT_CRASH_SAFE, .setting = json_path_str(sample, "unsafe"));
 	detect_activity(ex);
 }

@@ -14,8 +14,16 @@ def test_a_default_in_place_of_a_guarantee_is_reported(make):
 
     reconfigure(n0, "tags:", "watchdog: {mode: requierd}\ntags:")
     op.finds("guarantee_weakened", n0, "watchdog.mode is requierd", "pgregentctl reload")
-    reconfigure(n0, "requierd", "off")
+    reconfigure(n0, "requierd", "automatic, device: " + n0.dir + "/absent")
+    op.finds("guarantee_weakened", n0, "leads without a watchdog: .*No such file", "pgregentctl reload")
+    reconfigure(n0, "automatic", "off")
     op.gone("guarantee_weakened")
+
+    op.edit("-s", "retry_timeout=20", "-p", "fsync=off")
+    op.finds("guarantee_weakened", n0, "retry_timeout is 20, .* so 14 s apply", "edit-config")
+    op.finds("not_crash_safe", n0, "fsync is off", "ignore_conditions").run("pgregentctl edit-config it -p fsync=on")
+    op.edit("-s", "retry_timeout=10")
+    op.gone("guarantee_weakened", "not_crash_safe")
 
     if n0.sql("SHOW server_version_num")[0][0] < "160000":
         reconfigure(n0, "password: repl-pass", "password: repl-pass, require_auth: scram-sha-256")

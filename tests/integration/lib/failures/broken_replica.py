@@ -52,7 +52,7 @@ class Rig:
         os.chmod(self.base, 0o755)
         give_to_pg_user(self.base)
         self.may_clone = may_clone
-        parameters = {"max_connections": 25, "shared_buffers": "8MB", "fsync": "off", "autovacuum": "off", "wal_keep_size": "16MB",
+        parameters = {"max_connections": 25, "shared_buffers": "8MB", "autovacuum": "off", "wal_keep_size": "16MB",
                       "max_slot_wal_keep_size": "16MB", "archive_mode": "on",
                       "archive_command": "test ! -d {0}/archive || cp %p {0}/archive/%f".format(self.base)}
         self.cluster = Cluster(self.base, 2, member=SmallWalMember, last_leader_timeout=0, postgresql={

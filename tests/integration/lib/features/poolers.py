@@ -108,7 +108,7 @@ class PoolerMember(Member):
 
 def new_cluster(base, n=3, section=None, parameters=None, member=None, **dcs):
     """Not started yet."""
-    small = {"max_connections": 60, "shared_buffers": "16MB", "fsync": "off", "autovacuum": "off", "password_encryption": "scram-sha-256"}
+    small = {"max_connections": 60, "shared_buffers": "16MB", "autovacuum": "off", "password_encryption": "scram-sha-256"}
     postgresql = {"use_pg_rewind": True, "pg_hba": HBA, "parameters": {**small, **(parameters or {})}}
     return Cluster(base, n, member=member or (lambda cluster, name: PoolerMember(cluster, name, section)),
                    **{"ttl": 30, "retry_timeout": 10, "postgresql": postgresql, **dcs})

@@ -24,7 +24,7 @@ CALM = {"ttl": 30, "retry_timeout": 10}
 
 def settings(parameters=None, **postgresql):
     """The section postgresql of a small cluster's dynamic configuration."""
-    small = {"max_connections": 25, "shared_buffers": "8MB", "fsync": "off", "autovacuum": "off"}
+    small = {"max_connections": 25, "shared_buffers": "8MB", "autovacuum": "off"}
     return {"use_pg_rewind": True, "parameters": {**small, **(parameters or {})}, **postgresql}
 
 
