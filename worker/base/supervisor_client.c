@@ -80,6 +80,15 @@ static void on_unsent(struct loop *l, void *arg)
 	fail(arg, ANSWER_FAILED, "could not be sent");
 }
 
+static void on_oversized(struct loop *l, void *arg)
+{
+	(void)l;
+	fail(arg, ANSWER_FAILED,
+		"the command is over the limit of 64 KiB or 1024 strings for its arguments and "
+		"environment");
+}
+_Static_assert(LIMIT_IPC_FRAME == 64 * 1024 && LIMIT_ARGS == 1024, "the message above");
+
 /* A slot whose fn will be called exactly once. NULL: no slot is free. */
 static struct host_request *reserve(
 	struct host *h, enum msg_type type, int64_t deadline_ms, host_fn fn, void *arg)
@@ -397,7 +406,10 @@ static bool cmd_tail(
 	if (!postmaster)
 		add_all(tail, h->script_env);
 	buf_add(tail, cmd->env.data, cmd->env.len);
-	return !tail->failed && !cmd->argv.failed && !cmd->env.failed;
+	/* The supervisor takes more strings for a malformed message, and kills the worker. */
+	unsigned count = 0;
+	return !tail->failed && !cmd->argv.failed && !cmd->env.failed &&
+	       ipc_tail_valid(tail->data, tail->len, &count) && count <= LIMIT_ARGS;
 }
 
 uint64_t host_pg_start(struct host *h, enum pg_start_kind kind, int64_t lease_until_ms,
@@ -410,7 +422,7 @@ uint64_t host_pg_start(struct host *h, enum pg_start_kind kind, int64_t lease_un
 		.umask = umask_bits };
 	AUTO(buf) tail = BUF_INIT(LIMIT_IPC_FRAME);
 	if (!cmd_tail(h, cmd, true, &tail)) {
-		loop_timer_set(h->loop, &r->timer, clock_boot_ms(), on_unsent, r);
+		loop_timer_set(h->loop, &r->timer, clock_boot_ms(), on_oversized, r);
 		return r->id;
 	}
 	return submit(h, h->sup_fd, r, &m, tail.data, tail.len);
@@ -481,7 +493,7 @@ uint64_t host_job(struct host *h, const char *name, const struct host_cmd *cmd, 
 	if (!str_copy(m.name, sizeof(m.name), name) ||
 		!str_copy(m.cwd, sizeof(m.cwd), cwd != NULL ? cwd : "") ||
 		!cmd_tail(h, cmd, false, &tail)) {
-		loop_timer_set(h->loop, &r->timer, now_ms, on_unsent, r);
+		loop_timer_set(h->loop, &r->timer, now_ms, on_oversized, r);
 		return r->id;
 	}
 	return submit(h, h->sup_fd, r, &m, tail.data, tail.len);

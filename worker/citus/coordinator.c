@@ -205,7 +205,8 @@ static void on_result(
 	(void)conn;
 	if (c->step.kind == CITUS_LOAD && failure == NULL &&
 		!statement_take_rows(res, &c->rules.table))
-		failure = "pg_dist_node has too many rows, or a name that is too long";
+		failure = "pg_dist_node has more than 2048 rows, or a name over 255 bytes";
+	_Static_assert(CITUS_ROWS_MAX == 2048 && CITUS_HOST_BYTES == 256, "the message above");
 	if (c->step.kind != CITUS_WAIT)
 		end_step(c, failure);
 	advance(c);

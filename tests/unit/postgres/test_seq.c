@@ -489,6 +489,29 @@ static void test_control_refused(void **state)
 	}
 }
 
+static void oversized_step(struct co *co)
+{
+	CO_BEGIN(co);
+	{
+		AUTO(host_cmd) cmd = HOST_CMD_INIT;
+		for (unsigned i = 1; i < LIMIT_ARGS; i++)
+			host_cmd_arg(&cmd, "a");
+		host_cmd_env(&cmd, "LC_ALL", "C");
+		co_job(co, "long", &cmd, 0, 0, 0);
+	}
+	CO_WAIT(co);
+	CO_RETURN(co, co->ok, "%s", co->note);
+	CO_END(co);
+}
+
+/* The arguments alone would fit. No request may reach the supervisor. */
+static void test_oversized_command(void **state)
+{
+	static struct co co;
+	(void)state;
+	play(&co, oversized_step, NULL, 0, false, "1024 strings");
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -514,6 +537,7 @@ int main(void)
 		T(test_archive_unknown),
 		T(test_rewind_verdicts),
 		T(test_rewind_needs_its_setting),
+		T(test_oversized_command),
 		T(test_control),
 		T(test_control_refused),
 	};
