@@ -87,6 +87,14 @@ def test_2000_permanent_slots(cluster):
     assert n0.is_primary() and n0.postmaster() == postmaster
 
 
+def test_2000_logical_slots_are_created(cluster):
+    wanted = {"s%d" % i: {"database": "postgres", "plugin": PLUGIN} for i in range(2000)}
+    n0, = cluster(1, {"max_replication_slots": 2010}).start().members
+    patch(n0, slots=wanted)
+    wait_until(lambda: n0.sql("SELECT count(confirmed_flush_lsn) FROM pg_replication_slots", 30) == [(2000,)], BOUND,
+               lambda: "all slots, not %d" % len(names(n0)), 2)
+
+
 def test_slots_beyond_the_limit_are_left_alone(cluster):
     """The foreign slots sort before those of the agent, and are created before them."""
     c = cluster(2, {"max_replication_slots": LIMIT + 60}, ignore_slots=[{"type": "physical"}])

@@ -15,10 +15,11 @@
 #include "worker/server/slots/slots.h"
 #include "worker/server/task/task.h"
 
-#define CREATE_MS  30000  /* timeout; creating a slot waits for all running transactions */
-#define ADVANCE_MS 600000 /* timeout; advancing a slot decodes all WAL up to the new LSN */
-#define LEADER_MS  2000
-#define MANY_SLOTS 16
+#define CREATE_MS    30000  /* timeout; creating a slot waits for all running transactions */
+#define ADVANCE_MS   600000 /* timeout; advancing a slot decodes all WAL up to the new LSN */
+#define LEADER_MS    2000
+#define MANY_SLOTS   16
+#define CREATE_BATCH 32 /* slots of one statement */
 
 /* A logical slot on this standby that is not yet known to be safe after a promotion: the primary
  * may have removed catalog rows that the slot needs. */
@@ -238,7 +239,35 @@ static void on_created(
 		turn_want(srv->g, "slot created"); /* standbys need the slot's LSN in /status */
 }
 
-/* Creates the next missing logical slot, and returns true if a statement was sent. A slot that the
+static bool is_missing(const struct server *srv, const struct slot_wanted *want)
+{
+	return pg_sql_slot_peek(&srv->probe.facts, want->name) == NULL &&
+	       slot_records_lost_peek(srv, want->name) == NULL;
+}
+
+/* Lists `first` and the like slots that follow it. A round ends at each new list of the slots, so
+ * with one slot for each statement most of the time would go into those lists. A slot that has
+ * failed is tried alone. */
+static void list_batch(struct server *srv, const struct slot_wanted *first, struct buf *names)
+{
+	struct round *round = &srv->logical->create_round, ahead = *round;
+	const struct slot_wanted *want = first;
+	for (unsigned count = 1;; count++) {
+		log_line(failure_of(srv, want->name) == NULL ? LOG_INFO : LOG_DEBUG,
+			"creating logical replication slot %s in %s", want->name, want->database);
+		buf_addf(names, "%s%s", count > 1 ? "," : "", want->name);
+		*round = ahead;
+		want = round_next(srv, &ahead);
+		if (count == CREATE_BATCH || want == NULL || !is_missing(srv, want) ||
+			failure_of(srv, first->name) != NULL ||
+			failure_of(srv, want->name) != NULL ||
+			!str_eq(want->database, first->database) ||
+			!str_eq(want->plugin, first->plugin))
+			return;
+	}
+}
+
+/* Creates the next missing logical slots, and returns true if a statement was sent. A slot that the
  * cluster once had and has lost is not recreated, so that its consumer fails instead of silently
  * skipping changes. */
 static bool create_next(struct server *srv)
@@ -247,18 +276,18 @@ static bool create_next(struct server *srv)
 	struct err err = ERR_INIT;
 	const struct slot_wanted *want;
 	while (slot_records_current(srv) && (want = round_next(srv, &l->create_round)) != NULL) {
-		if (pg_sql_slot_peek(&srv->probe.facts, want->name) != NULL ||
-			slot_records_lost_peek(srv, want->name) != NULL)
+		AUTO(buf) names = BUF_INIT(CREATE_BATCH * LIMIT_SLOT_NAME + 1);
+		if (!is_missing(srv, want))
 			continue;
-		const char *args[] = { want->name, want->plugin };
-		log_line(failure_of(srv, want->name) == NULL ? LOG_INFO : LOG_DEBUG,
-			"creating logical replication slot %s in %s", want->name, want->database);
+		list_batch(srv, want, &names);
+		const char *args[] = { buf_str(&names), want->plugin };
 		memcpy(l->creating, want->name, sizeof(l->creating));
 		if (pgctx_params_local_in(&srv->pg, &l->create, want->database) &&
 			pgc_exec(&l->create,
-				"SELECT pg_catalog.pg_create_logical_replication_slot($1, $2)"
-				" WHERE NOT EXISTS (SELECT 1 FROM pg_catalog.pg_replication_slots"
-				" WHERE slot_name = $1)",
+				"SELECT pg_catalog.pg_create_logical_replication_slot(n::name, $2)"
+				" FROM pg_catalog.unnest(pg_catalog.string_to_array($1, ',')) n"
+				" WHERE n NOT IN (SELECT slot_name::text FROM "
+				"pg_catalog.pg_replication_slots)",
 				args, 2, clock_boot_ms() + CREATE_MS, on_created, srv,
 				&err) == ERR_OK)
 			return true;
