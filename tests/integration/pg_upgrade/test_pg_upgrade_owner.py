@@ -137,6 +137,9 @@ def test_code_that_appears_after_the_check_is_not_run(upgrade, to):
     u.wait_serving(u.old, u.c.members)
     assert owner.ran() == set()
     owner.run("DROP TABLE late_t")
+    # Some builds give columns the option pg_attver, which PostgreSQL 18 cannot restore.
+    for run in (owner.leader.sql, owner.run):
+        run("RESET ROLE; UPDATE pg_attribute SET attoptions = NULL WHERE attoptions IS NOT NULL")
     assert ("statistics will be collected again" in u.command("--force", "--keep", "none")) == (to == 18)
     wait_until(lambda: u.stored().get("analyzed"), BOUND, "the analysis has ended")
     assert owner.ran() == set()
