@@ -154,8 +154,9 @@ $(B)/pgregent-setup: $(B)/worker/programs/setup/main.o $(SETUP_A) $(VIP_A) $(ETC
 	$(call link,$^,$(LIBS_EXT) $(LIBS_TLS) $(LIBS_PQ) -lm)
 $(B)/pgregent-pgupgrade: $(B)/worker/programs/pg_upgrade/main.o $(PGUP_A) $(STEP_A) $(FILES_A) $(CONFIG_A) $(DCS_A) $(A_EXT)
 	$(call link,$^,$(LIBS_EXT) $(LIBS_PQ) -lm)
-$(B)/pgregent-backup: $(B)/worker/programs/backup/main.o $(BACKUP_A) $(STEP_A) $(FILES_A) $(CONFIG_A) $(DCS_A) $(A_EXT)
-	$(call link,$^,$(LIBS_EXT) $(LIBS_PQ) -lm)
+# As archive_command it must start fast, so it loads libcurl like pgregentctl: only when needed.
+$(B)/pgregent-backup: $(B)/worker/programs/backup/main.o $(B)/ctl/libcurl.o $(BACKUP_A) $(STEP_A) $(FILES_A) $(CONFIG_A) $(DCS_A) $(A_EXT)
+	$(call link,$^,$(filter-out -lcurl,$(LIBS_EXT)) $(LIBS_PQ) -lm)
 # libcurl and libpq are loaded when they are needed: ctl/forward.h.
 $(B)/pgregentctl: $(B)/ctl/main.o $(B)/ctl/libcurl.o $(B)/ctl/libpq.o $(CTL_A) $(CONFIG_A) $(DCS_A) $(A_EXT)
 	$(call link,$^,$(filter-out -lcurl,$(LIBS_EXT)) -lm)

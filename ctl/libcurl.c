@@ -1,6 +1,6 @@
 /* libcurl, opened at the first call: it brings 30 libraries and 6 MiB, and most runs of this tool
- * end without TLS. These are its own functions by name, linked into pgregentctl instead of the
- * library. */
+ * end without TLS. These are its own functions by name, linked into pgregentctl and
+ * pgregent-backup instead of the library. */
 #define CURL_DISABLE_TYPECHECK
 #define curl_url_get curl_url_get_declared /* its first argument is const in newer versions */
 #include <curl/curl.h>

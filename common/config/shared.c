@@ -190,7 +190,10 @@ void shared_apply(json_t *tree, const json_t *shared)
 							   : json_deep_copy(section),
 				json_object_get(json_object_get(shared, "replaced"), names[i]),
 				&differ);
-		else if (shared != NULL && has_only_own_keys(json_object_get(tree, names[i])))
+		else if (shared != NULL &&
+			 (has_only_own_keys(json_object_get(tree, names[i])) ||
+				 json_object_get(json_object_get(shared, "removed"), names[i]) !=
+					 NULL))
 			json_object_del(tree, names[i]);
 	}
 	if (differ.len > 0)

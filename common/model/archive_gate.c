@@ -111,12 +111,16 @@ enum push_verdict archive_judge_push(
 	return place == HISTORY_INSIDE && agrees ? PUSH_ALONE : no;
 }
 
+bool archive_is_false(const char *false_from, const char *name)
+{
+	return strncmp(name, false_from, TIMELINE_DIGITS) == 0 && strcmp(name, false_from) >= 0;
+}
+
 /* The segment in which a timeline ends is outside: a former primary's copy would lead the standby
  * past the switch point, and the next timeline begins with a copy of the part that counts. */
 bool archive_may_fetch_segment(const struct leader_history *h, const struct wal_file *f)
 {
-	if (strncmp(f->name, h->false_from, TIMELINE_DIGITS) == 0 &&
-		strcmp(f->name, h->false_from) >= 0)
+	if (archive_is_false(h->false_from, f->name))
 		return false;
 	return leader_history_place(h, f->timeline, f->end) == HISTORY_INSIDE;
 }

@@ -58,4 +58,5 @@ enum push_verdict {
  * `agrees` is leader_history_agrees() for pg_wal's history file of the file's timeline. */
 enum push_verdict archive_judge_push(
 	const struct leader_history *h, const struct wal_file *f, int64_t wrote, bool agrees);
+bool archive_is_false(const char *false_from, const char *name); /* see .false_from */
 bool archive_may_fetch_segment(const struct leader_history *h, const struct wal_file *f);

@@ -187,11 +187,9 @@ static void set_aside(struct ctl *c, const json_t *leader, bool force)
 		printf("  %s\n", json_string_value(file));
 	}
 	if (json_path_text(found, "moved_to") == NULL)
-		fail("pgBackRest cannot move files in a repository that is no directory. Move "
-		     "these "
-		     "out of archive/ with the tools of that storage, and run `%s backup now "
-		     "--type "
-		     "full`",
+		fail("The agent can move files only in a directory, and on S3 with an access key. "
+		     "Move these out of archive/ with the tools of that storage, and run `%s "
+		     "backup now --type full`",
 			c->prog);
 	if (json_path_int(found, "foreign_timeline") != 0)
 		printf("Afterwards no restore can reach the commits of timeline %d.\n",
@@ -215,6 +213,26 @@ static void print_foreign(const struct ctl *c, const json_t *doc)
 			json_path_str(doc, "false_segment"), c->prog);
 }
 
+static void print_unsound(const json_t *doc)
+{
+	json_t *unreadable = json_object_get(doc, "unreadable_segments"), *b;
+	size_t i;
+	json_array_foreach(json_object_get(doc, "backups"), i, b)
+	{
+		if (json_is_true(json_object_get(b, "incomplete")))
+			printf("Backup %s cannot be restored: its files, or those of a backup that "
+			       "it is based on, are missing or truncated.\n",
+				member_str(b, "label"));
+	}
+	for (i = 0; i < json_array_size(unreadable); i++)
+		printf("The archived WAL segment %s cannot be read, and counts as missing.\n",
+			json_string_value(json_array_get(unreadable, i)));
+	if (json_path_int(doc, "unread_segments") > 0)
+		printf("%lld older WAL segments were checked only by name. Each run of this "
+		       "command reads more of them.\n",
+			(long long)json_path_int(doc, "unread_segments"));
+}
+
 static void print_backups(const json_t *doc)
 {
 	static const struct table_column columns[] = { { "Backup", "Backup", false },
@@ -228,7 +246,9 @@ static void print_backups(const json_t *doc)
 	{
 		json_array_append_new(rows,
 			json_pack("[s,s+,s,I,s,s]", member_str(b, "label"), member_str(b, "type"),
-				json_is_true(json_object_get(b, "damaged")) ? ", damaged" : "",
+				json_is_true(json_object_get(b, "incomplete")) ? ", incomplete"
+				: json_is_true(json_object_get(b, "damaged"))  ? ", damaged"
+									       : "",
 				backup_time(json_path_int(b, "stop") * 1000000).s,
 				(json_int_t)json_path_int(b, "timeline"),
 				backup_bytes(json_path_int(b, "bytes")).s,
@@ -297,7 +317,11 @@ static void list(struct ctl *c, const json_t *member, const char *format)
 		       "it.\n",
 			json_path_str(doc, "missing"));
 	print_foreign(c, doc);
-	if (!unbroken)
+	print_unsound(doc);
+	if (json_is_true(json_object_get(doc, "standby_cluster")))
+		printf("This is a standby cluster: it archives no WAL and takes no backups until "
+		       "it is promoted.\n");
+	else if (!unbroken)
 		printf("Nothing can be recovered up to now: run `%s backup now`.\n", c->prog);
 	if (json_array_size(json_object_get(doc, "backups")) > 0)
 		print_verification(c, json_object_get(doc, "verification"));

@@ -3,10 +3,12 @@ import glob
 import os
 import shutil
 import signal
+import subprocess
 
-from basics.util import give_to_pg_user, wait_until
-from features.archive_rig import archived, complete_segment, promote_by_hand, push, spoil_with_a_timeline, wait_archived
+from basics.util import as_pg_user, give_to_pg_user, wait_until
+from features.archive_rig import archived, complete_segment, promote_by_hand, push, runtime_dir, spoil_with_a_timeline, wait_archived, wait_noted
 from features.backup_rig import BOUND, kill_node, set_section
+from features.s3_server import S3Server
 from members.incidents import edit_file, frozen, power_off, settings, stop
 
 PATIENT = {"ttl": 30, "retry_timeout": 10}
@@ -196,6 +198,95 @@ def test_false_segments_are_still_named_after_a_failover(backups):
     n0.start()
     b.wait_rows([1, 2, 3])
     assert b.listed().get("false_segment") == first
+
+    # After a second failover they are on no parent timeline, and no pg_wal has the true ones any more.
+    wait_noted(b, timeline=2, false_segment=first)
+    for path in glob.glob(b.base + "/n?/data/pg_wal/" + first):
+        os.unlink(path)
+    power_off(n1)
+    assert b.c.wait_leader(BOUND, but=n1) is n0
+    wait_noted(b, timeline=3, false_segment=first)
+    assert b.listed().get("false_segment") == first
+
+
+def test_a_lagging_replica_replays_no_false_segment_while_no_leader_runs(backups):
+    b = backups(postgresql=settings({"archive_timeout": "1h"}), **PATIENT).start()
+    n0, n1 = b.c.members
+    b.back_up()
+    b.wait_rows([])
+    stop(n1)
+    wait_archived(b, complete_segment(n0))
+    b.insert(1)
+    segment = n0.sql("SELECT pg_walfile_name(pg_current_wal_lsn())")[0][0]
+    give_to_pg_user(shutil.copy("%s/data/pg_wal/%s" % (n0.dir, segment), n1.dir))
+    assert push(n0, "%s/%s" % (n1.dir, segment), gated=False).returncode == 0
+    b.insert(2)
+    complete_segment(n0)
+    wait_noted(b, false_segment=segment)
+    power_off(n0)
+    b.c.store.delete("leader")
+    # A promotion would keep it from reading the archive.
+    edit_file(n1, "tags: {}", "tags: {nofailover: true}")
+    n1.start()
+    wait_until(lambda: "not using %s of the archive: the last leader" % segment in n1.proc.text(), BOUND, "n1 refuses the segment")
+    n0.start()
+    b.wait_rows([1, 2])
+
+
+def test_a_former_primary_without_its_agent_stops_archiving_at_the_switch_point(backups):
+    b = backups(postgresql=settings({"archive_timeout": "1h"}), ttl=20, retry_timeout=5).start()
+    n0, n1 = b.c.members
+    b.back_up()
+    b.ctl("pause", "--wait")
+    n0.proc.signal(signal.SIGTERM)
+    n0.proc.wait(BOUND)
+    wait_archived(b, complete_segment(n0))
+    b.insert(1)
+    wait_until(lambda: n1.sql("SELECT v FROM probe") == [(1,)], BOUND, "n1 has the row")
+    promote_by_hand(n1)
+    wait_noted(b, timeline=2)
+    past = complete_segment(n0)
+    wait_until(lambda: n0.sql("SELECT last_failed_wal FROM pg_stat_archiver") == [(past,)], BOUND, "its archiver has tried")
+    assert past not in archived(b, "00000001")
+    os.kill(n0.postmaster(), signal.SIGQUIT)
+
+
+def test_the_gate_and_set_aside_on_s3_with_archive_async(backups, work):
+    s3 = S3Server(work)
+    s3.start()
+    try:
+        b = backups(section={"repository": "s3://bucket/some path", "s3": s3.settings(), "cipher_pass": "cipher-1234",
+                             "options": {"archive-async": True}}, postgresql=settings({"archive_timeout": "1h"}), **PATIENT).start()
+        n0, n1 = b.c.members
+
+        def stored(below):
+            done = subprocess.run(["pgbackrest", "--config", runtime_dir(n0) + "/pgbackrest.conf", "repo-ls", "--recurse", below],
+                                  text=True, capture_output=True, timeout=BOUND, check=True, **as_pg_user())
+            return {os.path.basename(name).split("-")[0] for name in done.stdout.splitlines()}
+        b.back_up()
+        b.ctl("pause", "--wait")
+        promote_by_hand(n1)
+        stray = complete_segment(n1)
+        wait_until(lambda: n1.sql("SELECT failed_count > 0 FROM pg_stat_archiver")[0][0], BOUND, "its archiver has tried")
+        assert [name for name in stored("archive") if name.startswith("00000002")] == []
+
+        b.insert(1)
+        false = n0.sql("SELECT pg_walfile_name(pg_current_wal_lsn())")[0][0]
+        give_to_pg_user(shutil.copy("%s/data/pg_wal/%s" % (n0.dir, false), n1.dir + "/data/pg_wal"))
+        for name in ("00000002.history", stray, false):
+            assert push(n1, "pg_wal/" + name, gated=False).returncode == 0
+        power_off(n1)
+        b.ctl("resume", "--wait")
+        b.insert(2)
+        complete_segment(n0)
+        said = b.ctl("backup", "set-aside", "--force")
+        assert "Moved them to pgregent-foreign/" in said and "is complete" in said, said
+        assert {"00000002.history", stray, false} <= stored("pgregent-foreign")
+        assert not {"00000002.history", stray} & stored("archive")
+        listed = b.listed()
+        assert len(listed["recoverable"]) == 1 and not {"missing", "false_segment", "foreign_timeline"} & set(listed), listed
+    finally:
+        s3.stop()
 
 
 def test_a_foreign_timeline_from_an_own_restore_command_is_named(backups, work):

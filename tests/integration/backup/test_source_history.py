@@ -6,7 +6,7 @@ import os
 import pytest
 
 from basics.util import give_to_pg_user, wait_until
-from features.archive_rig import complete_segment, spoil_with_a_timeline, wait_archived
+from features.archive_rig import complete_segment, spoil_with_a_timeline, wait_archived, wait_noted
 from features.backup_rig import BOUND
 from members.incidents import power_off, stop
 from namespaces.machines import CONFIG, create_application, machines_on_bridge, wait_cluster
@@ -81,7 +81,7 @@ def test_a_standby_cluster_takes_only_the_leaders_timelines_from_the_archive(bac
     wait_until(n1.is_primary, BOUND, "n1 takes over")
     b.insert(2)
     wait_archived(b, complete_segment(n1))
-    wait_until(lambda: notes(work + "/repo", "it")[0]["timeline"] == 3, BOUND, "n1 notes its timeline")
+    wait_noted(b, timeline=3)
     s0.start()
     has(1, 2)
     assert "ended" not in notes(work + "/repo", "it")[0]
@@ -100,6 +100,7 @@ def test_init_finds_the_history_after_an_exchange_of_sites_and_after_a_move(work
         second.ok("pgregent", "set", "--backup", shared)
         wait_until(lambda: "archive_mode" in second.run("pgregentctl", "status").stdout, BOUND, "a restart is pending", every=0.5)
         second.ok("pgregentctl", "restart", "site2", "--pending", "--force")
+        assert "takes no backups until it is promoted" in second.ok("pgregentctl", "backup", "list")
         wait_until(lambda: "Recoverable from" in backup_list(first), BOUND, "the first backup", every=1)
         wait_until(lambda: first.run("pgregentctl", "demote-cluster", "--force").returncode == 0, BOUND, "the demotion", every=2)
         second.ok("pgregentctl", "promote-cluster", "--force")
@@ -114,7 +115,7 @@ def test_init_finds_the_history_after_an_exchange_of_sites_and_after_a_move(work
         assert "WARNING: the stanza main ends with a demotion" in said and "at the other site, " + second.address in said, said
         assert "WARNING" not in spare[1].ok("pgregent", "init", "--no-start", "--from-backup", shared, "--cluster", "site2")
 
-        second.ok("pgregent", "set", "--backup", moved)
+        assert "pgregentctl backup new-repository" in second.ok("pgregent", "set", "--backup", moved)
         wait_until(lambda: "ended" in notes(shared, "site2")[0], BOUND, "the leader notes the move")
         said = spare[2].ok("pgregent", "init", "--no-start", "--from-backup", shared, "--from-stanza", "site2")
         assert "ends with a move" in said and "went on in the stanza site2 in " + moved in said, said

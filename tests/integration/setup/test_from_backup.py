@@ -1,5 +1,6 @@
 """pgregent init --backup, and a new cluster from that repository after all machines are lost."""
 import glob
+import json
 import os
 
 import pytest
@@ -44,6 +45,28 @@ def test_a_dropped_table_in_a_cluster_of_init(work, repository):
         assert [m.sql("SELECT n FROM t") for m in machines] == ["1", "1"]
         first.ok("pgregentctl", "restore", "--undo", "--force")
         assert wait_cluster(machines).sql("SELECT to_regclass('t') IS NULL") == "t"
+
+
+def test_set_turns_the_backups_off_and_on_again(work, repository):
+    with machines_on_bridge(work, 1) as (m,):
+        def restart_to(mode):
+            wait_until(lambda: "archive_mode" in m.run("pgregentctl", "status").stdout, 60, "a restart is pending", every=0.5)
+            m.ok("pgregentctl", "restart", "main", "--force")
+            assert wait_cluster([m]).sql("SHOW archive_mode") == mode
+        m.write("/etc/backup.yml", f"backup: {{repository: {repository}, stanza: shop}}\n")
+        m.init_cluster("--backup", "/etc/backup.yml")
+        wait_for_a_backup(m)
+        assert "--backup none" in m.run("pgregent", "set", "backup.repository=").stderr
+        assert "Backups are off" in m.ok("pgregent", "set", "--backup", "none")
+        restart_to("off")
+        assert "has no section backup" in m.run("pgregentctl", "backup", "now").stderr
+        with open(glob.glob(repository + "/archive/shop/*/pgregent-leader.json")[0]) as f:
+            assert json.load(f)["ended"]["by"] == "removal"
+        said = m.ok("pgregent", "set", "--backup", repository)
+        assert "restart --rolling" in said and "new-repository" not in said
+        restart_to("on")
+        wait_until(lambda: m.run("pgregentctl", "backup", "now").returncode == 0, 120, "a backup", every=1)
+        assert os.listdir(repository + "/backup") == ["shop"]
 
 
 def test_init_refuses_the_wrong_stanza(work, repository):

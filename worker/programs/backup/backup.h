@@ -35,6 +35,7 @@ struct repo {
 	uint32_t segment_size;
 	/* This segment is false. It and the rest of its timeline count as missing; "" = none. */
 	char false_from[32];
+	json_t *unreadable; /* the names of further segments that count as missing; may be NULL */
 	/* Of a source: no later timeline is the leaders'. 0 = not examined. */
 	int64_t leaders_timeline;
 	bool damaged_too; /* plan_make takes the newest backup, also if an older one is sound */
@@ -105,6 +106,7 @@ void repo_run(const struct repo *r, int64_t seconds, const char *const *args);
 bool repo_try_warned(
 	const struct repo *r, int64_t seconds, const char *const *args, struct buf *output);
 _Noreturn void repo_failed(const char *command, const struct buf *output);
+json_t *repo_json(const struct repo *r, const char *const *args); /* the command's output */
 /* For the commands of pgBackRest that log in. more may be NULL. */
 void repo_run_online(const struct repo *r, int64_t seconds, const char *command, const char *more);
 struct path repo_program(const struct job *j);
@@ -172,6 +174,19 @@ void plan_guard_room(struct job *j);
 const char *plan_new_tablespace(const struct repo *r, const char *label);
 void plan_check_tablespaces(const struct repo *r, const char *label);
 
+/* soundness.c */
+/* Whether the repository has all bytes of this backup, and of those that it is based on. */
+bool soundness_has_files(const struct repo *r, const struct backup *b);
+bool soundness_has_own_wal(const struct repo *r, const struct backup *b); /* from start to stop */
+/* Reads archived segments for a few seconds, and sets .unreadable. Returns how many this member has
+ * never read. */
+size_t soundness_read_wal(struct repo *r);
+
+/* s3_move.c. The paths count from the repository. */
+bool s3_can_move(const struct repo *r);
+void s3_move(
+	const struct repo *r, const char *from, const char *to); /* a file or a WAL directory */
+
 /* stop.c. dir has the files of the plan's backup. */
 void stop_find(const struct repo *r, const struct restore *plan, const char *dir, struct stop *out);
 void stop_check_tablespaces(
@@ -238,9 +253,10 @@ bool own_wal_contradicts(
 
 /* foreign.c, on the primary */
 struct foreign {
-	json_t *paths;	  /* of the files and directories, from the top of the repository */
-	int64_t timeline; /* the first foreign one; 0 = none */
-	char segment[32]; /* the first false one of the cluster's own history; "" = none */
+	json_t *paths;	     /* of the files and directories, from the top of the repository */
+	json_t *false_files; /* has the name of each false segment's file as a key */
+	int64_t timeline;    /* the first foreign one; 0 = none */
+	char segment[32];    /* the first false one of the cluster's own history; "" = none */
 };
 struct foreign foreign_find(const struct repo *r, const struct lineage *l);
 void foreign_respond(struct job *j, const struct foreign *f);

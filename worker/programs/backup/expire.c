@@ -14,7 +14,7 @@
  * keeps it. */
 enum kind {
 	KIND_ANY = 1 << 0,
-	KIND_SOUND = 1 << 1,	      /* undamaged, and part of the cluster's history */
+	KIND_SOUND = 1 << 1,	      /* whole, undamaged, and part of the cluster's history */
 	KIND_OWN = 1 << 2,	      /* part of that history, also if all are damaged */
 	KIND_BEFORE_UPGRADE = 1 << 3, /* sound, of the version that --back returns to */
 	KIND_BEFORE_RESTORE = 1 << 4, /* sound, of the time that --undo returns to */
@@ -67,6 +67,7 @@ static struct set set_of(const struct repo *r, const struct lineage *l, size_t i
 		.kinds = KIND_ANY };
 	struct path system_id;
 	bool abandoned, sound = !json_is_true(json_object_get(json, "error"));
+	sound = sound && (own.json == NULL || soundness_has_files(r, &own));
 	place_system(r, json, &system_id, &abandoned, &s.wal_continues_elsewhere);
 	if (own.json != NULL ? lineage_has(l, own.timeline, own.stop_lsn) : !abandoned)
 		s.kinds |= KIND_OWN | (sound ? KIND_SOUND : 0);
@@ -164,7 +165,6 @@ static struct path doubt_about_newer(const struct repo *r, const struct lineage 
 		return path_of("the result of the last verification could not be read; pgregentctl "
 			       "backup verify writes a new one");
 	struct foreign found = foreign_find(r, l);
-	json_decref(found.paths);
 	return found.segment[0] != '\0'
 		       ? path_of("the archive has a false WAL segment, %s", found.segment)
 		       : path_of("%s", "");

@@ -251,21 +251,34 @@ static bool may_fetch_segment(const struct job *j, const struct gate *g, const s
 	return !g->published || g->standby_cluster || gate_unknown_timelines(j).last <= newest;
 }
 
+/* While no leader runs, only the last leader's note names its false segments. A replica that
+ * replayed one could seem to be ahead of the members with the true WAL, and win the leader race. */
+static bool is_noted_as_false(const struct job *j, const struct wal_file *f, const char *to)
+{
+	AUTO(buf) text = BUF_INIT(HISTORY_FILE_MAX);
+	if (!get_text(j, LEADER_NOTE_FILE, path_of("%s.note", to).s, &text))
+		return false;
+	json_auto_t *note = json_read(buf_str(&text), text.len, NULL);
+	return archive_is_false(json_path_or_empty(note, "false_segment"), f->name);
+}
+
 /* PostgreSQL prefers the archive's segment to its own, and overwrites that. After a restart of all
  * members, no leader has reported a false segment yet, and pg_wal has the only true one. */
-static bool fetch_segment(
-	const struct job *j, const struct wal_file *f, uint32_t size, const char *to)
+static bool fetch_segment(const struct job *j, const struct gate *g, const struct wal_file *f,
+	uint32_t size, const char *to)
 {
 	struct repo r = { .j = j, .segment_size = size };
 	if (!get(j, f->name, to))
 		return false;
-	if (size == 0 || !own_wal_contradicts(&r, f->timeline, f->end - size, to))
+	const char *why = size != 0 && own_wal_contradicts(&r, f->timeline, f->end - size, to)
+				  ? "pg_wal has other WAL under that name"
+			  : g->history.role != ARCHIVE_ANOTHER_LEADS && is_noted_as_false(j, f, to)
+				  ? "the last leader has found false WAL there"
+				  : NULL;
+	if (why == NULL)
 		return true;
 	unlink(to);
-	fprintf(stderr,
-		"pgregent-backup: not using %s of the archive: pg_wal has other WAL under that "
-		"name\n",
-		f->name);
+	fprintf(stderr, "pgregent-backup: not using %s of the archive: %s\n", f->name, why);
 	return false;
 }
 
@@ -282,6 +295,6 @@ void fetch_wal(const struct job *j, const char *name, const char *to)
 		_exit(!(g.standby_cluster ? fetch_upstream_history(j, f.timeline, to)
 					  : fetch_history(j, &g, f.timeline, to)));
 	if (for_standby && f.kind == WAL_FILE_SEGMENT)
-		_exit(!may_fetch_segment(j, &g, &f) || !fetch_segment(j, &f, size, to));
+		_exit(!may_fetch_segment(j, &g, &f) || !fetch_segment(j, &g, &f, size, to));
 	_exit(!get(j, name, to));
 }

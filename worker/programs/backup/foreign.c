@@ -13,6 +13,7 @@
 #include "common/ext/json.h"
 #include "common/model/timeline_placeholder.h"
 #include "worker/programs/backup/gate.h"
+#include "worker/programs/backup/leader_note.h"
 #include "worker/programs/backup/wal_reader.h"
 
 #define ASIDE_DIR      "pgregent-foreign"
@@ -93,6 +94,16 @@ static bool differs_from_own(const struct repo *r, const struct lineage *l, uint
 	return differs && (has_status(r, name.s, "ready") || has_status(r, name.s, "done"));
 }
 
+static void add_false_file(const struct repo *one, const char *name, struct foreign *out)
+{
+	if (json_object_get(out->false_files, name) != NULL)
+		return;
+	json_object_set_new(out->false_files, name, json_true());
+	add_path(out, one, path_of("%.16s/%s", name, name).s);
+	if (out->segment[0] == '\0' || strncmp(name, out->segment, 24) < 0)
+		snprintf(out->segment, sizeof(out->segment), "%.24s", name);
+}
+
 /* Adds the archive's files of the segments from `from` up to before `to`. */
 static void add_segments(
 	const struct repo *one, int64_t timeline, uint64_t from, uint64_t to, struct foreign *out)
@@ -109,11 +120,8 @@ static void add_segments(
 			in_range ? repo_list(one, path_of("/%s", dir).s, WHOLE_SEGMENT) : NULL;
 		json_object_foreach(files, name, file)
 		{
-			if (strncmp(name, first.s, 24) < 0 || strncmp(name, end.s, 24) >= 0)
-				continue;
-			add_path(out, one, path_of("%s/%s", dir, name).s);
-			if (out->segment[0] == '\0' || strncmp(name, out->segment, 24) < 0)
-				snprintf(out->segment, sizeof(out->segment), "%.24s", name);
+			if (strncmp(name, first.s, 24) >= 0 && strncmp(name, end.s, 24) < 0)
+				add_false_file(one, name, out);
 		}
 	}
 }
@@ -167,29 +175,70 @@ static void find_segments(const struct repo *one, const struct lineage *l, struc
 
 /* A false segment stops the archiver, so after a failover the false ones are the last of their
  * timeline. The archive may have more of them than the history, which ends at the switch point. */
-static void find_in_parent(const struct repo *one, const struct lineage *l, struct foreign *out)
+static void find_in_ancestor(
+	const struct repo *one, const struct lineage *l, unsigned row, struct foreign *out)
 {
-	if (l->count == 0)
-		return;
-	int64_t parent = l->rows[l->count - 1].timeline;
-	uint64_t size = one->segment_size, last = repo_last_segment(one, parent).lsn;
-	uint64_t end = MIN(last + size, l->rows[l->count - 1].end / size * size), from = end;
-	while (last != 0 && from > size && lineage_has(l, parent, from) &&
+	int64_t timeline = l->rows[row].timeline;
+	uint64_t size = one->segment_size, last = repo_last_segment(one, timeline).lsn;
+	uint64_t end = MIN(last + size, l->rows[row].end / size * size), from = end;
+	while (last != 0 && from > size && lineage_has(l, timeline, from) &&
+		str_eq(lineage_segment_name(one, l, from - size).s,
+			segment_name(one, timeline, from - size).s) &&
 		differs_from_own(one, l, from - size))
 		from -= size;
 	if (from < end)
-		add_segments(one, parent, from, end, out);
+		add_segments(one, timeline, from, end, out);
+}
+
+/* Only the timelines of which pg_wal still has a segment can be compared. */
+static void find_in_ancestors(const struct repo *one, const struct lineage *l, struct foreign *out)
+{
+	json_auto_t *names = files_list(path_of("%s/pg_wal", one->j->data.s).s);
+	int64_t oldest = l->timeline;
+	for (size_t i = 0; i < json_array_size(names); i++) {
+		struct wal_file f = wal_file_parse(json_string_value(json_array_get(names, i)), 0);
+		oldest = f.kind == WAL_FILE_SEGMENT ? MIN(oldest, f.timeline) : oldest;
+	}
+	for (unsigned row = 0; row < l->count; row++) {
+		if (l->rows[row].timeline >= oldest)
+			find_in_ancestor(one, l, row, out);
+	}
+}
+
+/* What an earlier leader has found stays false when pg_wal no longer has the true segment. The name
+ * of a file has its checksum, so the true one is never taken for it. */
+static void find_noted(const struct repo *one, const struct lineage *l, struct foreign *out)
+{
+	json_auto_t *note = leader_note_read(one), *files = NULL;
+	struct path listed = { "" };
+	const char *name;
+	json_t *value;
+	json_object_foreach(json_object_get(note, "false_files"), name, value)
+	{
+		struct wal_file f = wal_file_parse(path_of("%.24s", name).s, one->segment_size);
+		if (f.kind != WAL_FILE_SEGMENT || f.timeline >= l->timeline ||
+			!lineage_has(l, f.timeline, f.end))
+			continue;
+		if (strncmp(name, listed.s, 16) != 0) {
+			listed = path_of("%.16s", name);
+			json_decref(files);
+			files = repo_list(one, path_of("/%s", listed.s).s, WHOLE_SEGMENT);
+		}
+		if (json_object_get(files, name) != NULL)
+			add_false_file(one, name, out);
+	}
 }
 
 struct foreign foreign_find(const struct repo *r, const struct lineage *l)
 {
-	struct foreign found = { .paths = json_array() };
+	struct foreign found = { .paths = json_array(), .false_files = json_object() };
 	struct repo newest = one_archive(r, 0);
 	for (unsigned i = 0; i < r->db_count; i++) {
 		struct repo one = one_archive(r, i);
 		find_timelines(&one, l, &found);
 	}
-	find_in_parent(&newest, l, &found);
+	find_noted(&newest, l, &found);
+	find_in_ancestors(&newest, l, &found);
 	find_segments(&newest, l, &found);
 	return found;
 }
@@ -242,7 +291,8 @@ static struct path aside_dir(void)
 	return path_of(ASIDE_DIR "/%s", stamp);
 }
 
-/* pgBackRest has no supported command that moves or removes one file, so this needs a directory. */
+/* pgBackRest has no supported command that moves or removes one file, so it is not used for that.
+ */
 void step_set_foreign_aside(struct job *j)
 {
 	static struct lineage l; /* large */
@@ -256,17 +306,24 @@ void step_set_foreign_aside(struct job *j)
 	struct foreign found = foreign_find(&r, &l);
 	foreign_respond(j, &found);
 	respond_with(j, "files", found.paths);
-	if (top[0] != '\0')
-		respond_with(j, "moved_to", text_json(path_of("%s/%s", top, aside.s).s));
+	bool movable = top[0] != '\0' || s3_can_move(&r);
+	if (movable)
+		respond_with(j, "moved_to",
+			text_json(top[0] != '\0' ? path_of("%s/%s", top, aside.s).s
+						 : path_of("%s in the repository", aside.s).s));
 	if (json_is_true(json_path(j->request, "options.check")))
 		return;
-	if (top[0] == '\0' && json_array_size(found.paths) > 0)
-		fail("files can be moved only in a repository that is a directory");
+	if (!movable && json_array_size(found.paths) > 0)
+		fail("files can be moved only in a directory, and on S3 with an access key");
 	json_array_foreach(found.paths, i, path)
 	{
 		const char *name = strrchr(json_string_value(path), '/') + 1;
 		gate_need_leader(j, l.timeline);
-		move_aside(top, aside.s, json_string_value(path));
+		if (top[0] != '\0')
+			move_aside(top, aside.s, json_string_value(path));
+		else
+			s3_move(&r, json_string_value(path),
+				path_of("%s/%s", aside.s, json_string_value(path)).s);
 		if (str_ends(name, ".history") && timeline_of(name) < l.timeline)
 			archive_placeholder(&r, name);
 	}

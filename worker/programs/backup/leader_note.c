@@ -45,15 +45,18 @@ static void push(const struct repo *r, const json_t *note)
 }
 
 /* The archive is read before the role, so the timeline of a successor never counts as seen. */
-void leader_note_save(const struct repo *r)
+void leader_note_save(const struct repo *r, const struct foreign *found)
 {
 	int64_t seen = timelines_highest(r);
 	AUTO(gate) g = gate_read(r->j, "");
 	if (g.history.role != ARCHIVE_LEADS)
 		return;
-	json_auto_t *note = json_pack("{s:I,s:s,s:I,s:s*}", "timeline",
-		(json_int_t)g.history.timeline, "member", request_text(r->j, "member"), "seen",
-		(json_int_t)seen, "false_segment", r->false_from[0] != '\0' ? r->false_from : NULL);
+	json_auto_t *note =
+		json_pack("{s:I,s:s,s:I,s:s*}", "timeline", (json_int_t)g.history.timeline,
+			"member", request_text(r->j, "member"), "seen", (json_int_t)seen,
+			"false_segment", found->segment[0] != '\0' ? found->segment : NULL);
+	if (json_object_size(found->false_files) > 0)
+		json_object_set(note, "false_files", found->false_files);
 	push(r, note);
 }
 

@@ -6,6 +6,7 @@
  *   timeline, member  the last leader that has read the archive, and its timeline
  *   seen              the highest timeline ID that the archive had then
  *   false_segment     the first false segment that it has found there
+ *   false_files       has the file name of each false segment as a key
  *   ended             "by": "demotion", "move" or "removal"; "at": seconds since 1970; and "to":
  *                     where the history goes on. The next leader that archives here drops it. */
 #pragma once
@@ -15,7 +16,7 @@
 
 json_t *leader_note_read(const struct repo *r); /* NULL: there is none, or it is damaged */
 /* On the primary. A failure is only reported, in "note_error". */
-void leader_note_save(const struct repo *r);
+void leader_note_save(const struct repo *r, const struct foreign *found);
 bool leader_note_is_own_stanza(const struct job *j); /* this cluster has archived into it */
 void leader_note_demotion(const struct repo *r);     /* on a standby leader */
 void step_note_move(struct job *j);		     /* in the repository "options.former" */

@@ -14,6 +14,7 @@
 
 #define FORMER_PRIMARY_S 3
 #define PUSH_MAX	 4096
+#define EXAMINED_MAX	 20    /* of the newest backups, for missing files */
 #define LISTED_MAX	 20000 /* as many as fit into a response of the REST API */
 
 /* A time is reached only if a later commit is in the archive. */
@@ -70,12 +71,12 @@ static bool close_gaps(
 }
 
 /* On the primary. Afterwards the repository hides what is false in it at this moment. */
-static void find_foreign(struct job *j, struct repo *r, const struct lineage *l)
+static struct foreign find_foreign(struct job *j, struct repo *r, const struct lineage *l)
 {
 	struct foreign found = foreign_find(r, l);
 	foreign_respond(j, &found);
 	memcpy(r->false_from, found.segment, sizeof(r->false_from));
-	json_decref(found.paths);
+	return found;
 }
 
 /* A promotion does not read the archive, and must still not take an ID that is in use there. */
@@ -101,8 +102,8 @@ static void survey_primary(struct job *j)
 	settings_save(&r);
 	lineage_own(&r, &l);
 	note_unknown_timelines(&r);
-	find_foreign(j, &r, &l);
-	leader_note_save(&r);
+	struct foreign found = find_foreign(j, &r, &l);
+	leader_note_save(&r, &found);
 	struct backup last = plan_backup(&r, &l, NULL, false);
 	/* The gap at a false segment can be closed only after that segment was moved aside. */
 	bool whole = last.json != NULL &&
@@ -158,6 +159,10 @@ void step_backup(struct job *j)
 				       full.start_s <= request_number(j, "options.full_if_before")
 			       ? "full"
 			       : "diff";
+	/* pgBackRest would base the new backup on files that are gone. */
+	struct backup base = str_eq(type, "incr") ? plan_backup(&r, &l, NULL, false) : full;
+	if (!str_eq(type, "full") && base.json != NULL && !soundness_has_files(&r, &base))
+		type = "full";
 	repo_run_online(&r, request_number(j, "timeout"), "backup", path_of("--type=%s", type).s);
 	repo_need(j, &r);
 	struct backup b = repo_backup(&r, repo_backup_count(&r) - 1);
@@ -178,7 +183,8 @@ static void add_spans(const struct repo *r, const struct lineage *l, int64_t unt
 		struct backup b = repo_backup(r, i);
 		struct wal_place at = { b.timeline, b.stop_lsn };
 		if (b.json == NULL || !lineage_has(l, b.timeline, b.stop_lsn) ||
-			b.stop_lsn <= gap.lsn || repo_backup_needs_false_wal(r, &b))
+			b.stop_lsn <= gap.lsn || repo_backup_needs_false_wal(r, &b) ||
+			!soundness_has_files(r, &b) || !soundness_has_own_wal(r, &b))
 			continue;
 		if ((broken = timelines_gap(r, l, &at)))
 			gap = at;
@@ -242,17 +248,60 @@ static json_t *recoverable_spans(const struct repo *r)
 	return spans;
 }
 
+static json_t *describe_listed(const struct repo *r, size_t index)
+{
+	struct backup b = repo_backup(r, index);
+	json_t *row = describe(&b);
+	if (repo_backup_count(r) - index <= EXAMINED_MAX && !soundness_has_files(r, &b))
+		json_object_set_new(row, "incomplete", json_true());
+	return row;
+}
+
+static void respond_unreadable(struct job *j, struct repo *r)
+{
+	json_t *names = json_array(), *entry;
+	const char *name;
+	respond_with(j, "unread_segments", json_integer((json_int_t)soundness_read_wal(r)));
+	json_object_foreach(r->unreadable, name, entry)
+	{
+		json_array_insert_new(names, 0, json_string(name));
+	}
+	respond_with(j, "unreadable_segments", names);
+}
+
+/* A site that was never promoted has no stanza, and that is no fault. */
+static bool open_for_list(struct job *j, struct repo *out)
+{
+	if (!json_is_true(json_object_get(j->request, "standby_cluster"))) {
+		repo_need(j, out);
+		return true;
+	}
+	respond_with(j, "standby_cluster", json_true());
+	if (repo_open(j, "own", request_text(j, "system_id"), 0, out))
+		return true;
+	if (request_text(j, "remembered.place")[0] != '\0')
+		repo_need(j, out);
+	respond_with(j, "stanza", json_string(out->stanza));
+	respond_with(j, "backups", json_array());
+	respond_with(j, "recoverable", json_array());
+	return false;
+}
+
 void step_list(struct job *j)
 {
 	static struct lineage l; /* large */
 	struct repo r;
 	json_t *backups = json_array();
 	size_t others = 0, omitted = 0;
-	repo_need(j, &r);
+	if (!open_for_list(j, &r))
+		return;
 	if (json_is_true(json_object_get(j->request, "primary"))) {
 		lineage_own(&r, &l);
 		find_foreign(j, &r, &l);
+	} else if (r.false_from[0] != '\0') {
+		respond_with(j, "false_segment", json_string(r.false_from));
 	}
+	respond_unreadable(j, &r);
 	for (size_t i = 0; i < repo_backup_count(&r); i++) {
 		struct backup b = repo_backup(&r, i);
 		if (b.json == NULL)
@@ -260,7 +309,7 @@ void step_list(struct job *j)
 		else if (repo_backup_count(&r) - i > LISTED_MAX)
 			omitted++;
 		else
-			json_array_append_new(backups, describe(&b));
+			json_array_append_new(backups, describe_listed(&r, i));
 	}
 	for (size_t i = repo_backup_count(&r); i-- > 0;) {
 		struct backup b = repo_backup(&r, i);

@@ -33,15 +33,19 @@ struct backup plan_backup(
 	return (struct backup){ .json = NULL };
 }
 
-/* WAL replay from an earlier, sound backup rebuilds the pages that are damaged in a later one. */
+/* WAL replay from an earlier, sound backup rebuilds the pages that are damaged in a later one, and
+ * the files that it has lost. */
 static struct backup prefer_sound(const struct repo *r, const struct lineage *l,
 	const struct restore_target *t, struct backup newest)
 {
-	for (size_t i = repo_backup_count(r); newest.damaged && !r->damaged_too && i-- > 0;) {
+	if (newest.json == NULL || r->damaged_too ||
+		(!newest.damaged && soundness_has_files(r, &newest)))
+		return newest;
+	for (size_t i = repo_backup_count(r); i-- > 0;) {
 		struct backup b = repo_backup(r, i);
 		struct wal_place gap = { b.timeline, b.stop_lsn };
 		if (b.json == NULL || b.damaged || !lineage_has(l, b.timeline, b.stop_lsn) ||
-			!ended_before(&b, t))
+			!ended_before(&b, t) || !soundness_has_files(r, &b))
 			continue;
 		bool reaches = !timelines_gap(r, l, &gap) || gap.lsn > newest.stop_lsn;
 		return reaches && plan_new_tablespace(r, b.label) == NULL ? b : newest;

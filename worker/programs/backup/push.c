@@ -3,12 +3,16 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 #include <unistd.h>
 
 #include "common/config/backup.h"
+#include "common/core/duty.h"
 #include "common/core/runfile.h"
 #include "common/core/wait.h"
+#include "common/ext/json.h"
 #include "worker/programs/backup/gate.h"
+#include "worker/programs/backup/leader_note.h"
 
 #define VERDICT_MS     3000
 #define LOOK_MS	       20
@@ -46,25 +50,61 @@ static bool give_up(const struct job *j, const struct wal_file *f)
 	return true;
 }
 
-static enum push_verdict judge(const struct job *j, const struct wal_file *f)
+static bool get_text(const struct repo *r, const char *name, struct buf *out)
 {
+	AUTO(buf) output = BUF_INIT(OUTPUT_MAX);
+	struct path file =
+		path_of("%s/fetched-%d", request_text(r->j, "runtime_dir"), (int)getpid());
+	const char *const args[] = { "archive-get", "--no-archive-async", name, file.s, NULL };
+	bool found = repo_try(r, ASK_S, args, &output) && files_read(file.s, out);
+	unlink(file.s);
+	return found;
+}
+
+/* PostgreSQL outlives its agent in maintenance mode, and an agent without the DCS hears of no
+ * successor. That successor's note in the archive then shows where this timeline has ended. */
+static void learn_successor(const struct repo *r, int64_t wrote, struct gate *g)
+{
+	AUTO(buf) text = BUF_INIT(HISTORY_FILE_MAX);
+	bool informed = g->history.role != ARCHIVE_NO_PRIMARY &&
+			duty_supervised(path_of("%s/lock", request_text(r->j, "runtime_dir")).s);
+	if (informed || wrote == 0 || !get_text(r, LEADER_NOTE_FILE, &text))
+		return;
+	json_auto_t *note = json_read(buf_str(&text), text.len, NULL);
+	int64_t timeline = json_path_int(note, "timeline");
+	if (timeline > MAX(wrote, g->history.timeline)) {
+		buf_reset(&g->file);
+		get_text(r, path_of("%08X.history", (uint32_t)timeline).s, &g->file);
+		g->history = (struct leader_history){ .timeline = timeline,
+			.role = ARCHIVE_ANOTHER_LEADS,
+			.rows = buf_str(&g->file),
+			.exact = g->file.len > 0,
+			.false_from = "" };
+	}
+}
+
+static enum push_verdict judge(const struct repo *r, const struct wal_file *f)
+{
+	const struct job *j = r->j;
 	AUTO(buf) text = BUF_INIT(HISTORY_FILE_MAX);
 	AUTO(gate) g = gate_read(j, "");
 	if (!g.published)
 		return PUSH_QUEUE;
+	int64_t wrote = gate_written_timeline(j, &g);
+	learn_successor(r, wrote, &g);
 	/* A missing history file proves nothing: a base backup has none of earlier timelines. */
 	bool agrees = !files_read(gate_history_path(j, f->timeline).s, &text) ||
 		      leader_history_agrees(&g.history, f->timeline, buf_str(&text));
-	return archive_judge_push(&g.history, f, gate_written_timeline(j, &g), agrees);
+	return archive_judge_push(&g.history, f, wrote, agrees);
 }
 
 /* After a promotion the archiver is faster than the worker. */
-static enum push_verdict await_verdict(const struct job *j, const struct wal_file *f)
+static enum push_verdict await_verdict(const struct repo *r, const struct wal_file *f)
 {
 	struct wait w = wait_begin(VERDICT_MS, LOOK_MS);
-	enum push_verdict verdict = judge(j, f);
+	enum push_verdict verdict = judge(r, f);
 	while (verdict == PUSH_UNDECIDED && wait_more(&w))
-		verdict = judge(j, f);
+		verdict = judge(r, f);
 	return verdict;
 }
 
@@ -91,7 +131,7 @@ void step_push(struct job *j, const char *file)
 	if (stat(file, &st) < 0)
 		fail("could not read %s: %m", file);
 	struct wal_file f = wal_file_parse(slash != NULL ? slash + 1 : file, (uint32_t)st.st_size);
-	enum push_verdict verdict = await_verdict(j, &f);
+	enum push_verdict verdict = await_verdict(&r, &f);
 	if (verdict == PUSH_REFUSE || verdict == PUSH_UNDECIDED)
 		fail("not archiving %s: it is not known to be part of the leader's history. Only "
 		     "WAL that was written with the leader key is archived",

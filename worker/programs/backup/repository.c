@@ -101,7 +101,7 @@ static void trim_info(const char *text, struct buf *out)
 	}
 }
 
-static json_t *repo_json(const struct repo *r, const char *const *args)
+json_t *repo_json(const struct repo *r, const char *const *args)
 {
 	AUTO(buf) output = BUF_INIT(OUTPUT_MAX);
 	if (!repo_try(r, ASK_S, args, &output))
@@ -315,7 +315,8 @@ json_t *repo_list(const struct repo *r, const char *dir, const char *pattern)
 	void *next;
 	json_object_foreach_safe(all, next, name, entry)
 	{
-		if (is_false(r, name))
+		if (is_false(r, name) ||
+			json_object_get(r->unreadable, path_of("%.24s", name).s) != NULL)
 			json_object_del(all, name);
 	}
 	return all;

@@ -184,7 +184,7 @@ static enum err_code check_section(struct setup *s, struct err *err)
 	return rc;
 }
 
-enum err_code backup_check_first(struct setup *s, json_t *section, struct err *err)
+enum err_code backup_check_first(struct setup *s, json_t *section, bool own_stanza, struct err *err)
 {
 	struct backup_settings set;
 	json_auto_t *dynamic = dynamic_configuration(s);
@@ -198,7 +198,7 @@ enum err_code backup_check_first(struct setup *s, json_t *section, struct err *e
 			"setting first",
 			rival);
 	enum err_code rc = backup_settings_read(tree, &set, err);
-	if (rc == ERR_OK && check_stanza_is_free(s, &set.own, err) != ERR_OK)
+	if (rc == ERR_OK && !own_stanza && check_stanza_is_free(s, &set.own, err) != ERR_OK)
 		rc = err_set(err, ERR_CONFLICT, 0,
 			"the repository has the stanza %s of another cluster: also give "
 			"backup.stanza=NAME",

@@ -29,6 +29,7 @@ static void print_settings(const json_t *settings)
 	json_auto_t *shown = copy != NULL ? show_without_secrets(copy) : NULL;
 	json_object_del(shown, "serial");
 	json_object_del(shown, "replaced");
+	json_object_del(shown, "removed");
 	if (json_object_size(shown) > 0 && yaml_write(shown, &text))
 		fputs(buf_str(&text), stdout);
 	else
@@ -42,7 +43,8 @@ static void print_settings(const json_t *settings)
 static void adopt_backup(const struct setup *s, json_t *settings)
 {
 	json_t *own = json_object_get(s->tree, "backup");
-	if (json_object_get(settings, "backup") != NULL || json_object_size(own) == 0)
+	if (json_object_get(settings, "backup") != NULL || json_object_size(own) == 0 ||
+		json_path(settings, "removed.backup") != NULL)
 		return;
 	json_t *section = json_deep_copy(own);
 	json_object_del(section, "bootstrap_from");
@@ -50,17 +52,40 @@ static void adopt_backup(const struct setup *s, json_t *settings)
 	json_object_set_new(settings, "backup", section);
 }
 
+/* The stanza is remembered for a later --backup. The default one may be the original's, in a
+ * cluster of --from-backup. */
+static enum err_code remove_backup(const struct setup *s, json_t *settings, struct err *err)
+{
+	if (s->o.witness && json_path(settings, "backup") == NULL &&
+		json_path(settings, "removed.backup") == NULL)
+		return err_set(
+			err, ERR_STATE, 0, "run the first change of backup on a node with data");
+	adopt_backup(s, settings);
+	const json_t *section = json_object_get(settings, "backup");
+	if (section == NULL)
+		return ERR_OK;
+	json_object_set_new(json_map_at(settings, "removed"), "backup",
+		json_pack("{s:O*,s:O*}", "repository", json_object_get(section, "repository"),
+			"stanza", json_object_get(section, "stanza")));
+	json_object_del(settings, "backup");
+	return ERR_OK;
+}
+
 static enum err_code take_backup(const struct setup *s, json_t *settings, struct err *err)
 {
 	if (s->o.backup == NULL)
 		return ERR_OK;
+	if (str_eq_nocase(s->o.backup, "none"))
+		return remove_backup(s, settings, err);
 	json_auto_t *section = backup_section_read(s->o.backup, err);
 	if (section == NULL)
 		return err->code;
 	adopt_backup(s, settings);
 	if (json_object_get(settings, "backup") == NULL)
-		json_object_set_new(
-			settings, "backup", json_pack("{s:s}", "verify_interval", "7d"));
+		json_object_set_new(settings, "backup",
+			json_pack("{s:s,s:O*}", "verify_interval", "7d", "stanza",
+				json_path(settings, "removed.backup.stanza")));
+	json_object_del(settings, "removed");
 	json_patch(json_object_get(settings, "backup"), section);
 	return ERR_OK;
 }
@@ -86,6 +111,10 @@ static enum err_code take_word(
 			section, section);
 	while (key = strsep(&rest, "."), rest != NULL)
 		parent = json_map_at(parent, key);
+	if (str_eq(word, "backup.repository="))
+		return err_set(err, ERR_INVAL, 0,
+			"backup.repository cannot be removed alone: --backup none turns the "
+			"backups off");
 	if (equals[1] == '\0') {
 		json_object_del(parent, key);
 		return ERR_OK;
@@ -105,7 +134,21 @@ static enum err_code take_word(
 static bool is_first_backup(const json_t *before, const json_t *after)
 {
 	return json_path(before, "backup") == NULL && json_path(after, "backup") != NULL &&
-	       json_path(after, "replaced.backup") == NULL;
+	       (json_path(after, "replaced.backup") == NULL ||
+		       json_path(before, "removed.backup") != NULL);
+}
+
+/* Whether the cluster has archived into another repository or stanza until now. */
+static bool changes_place(const json_t *before, const json_t *after)
+{
+	const json_t *was = json_path(before, "backup"), *now = json_path(after, "backup");
+	was = was != NULL ? was : json_path(before, "removed.backup");
+	was = was != NULL ? was : json_path(after, "replaced.backup");
+	return was != NULL && now != NULL &&
+	       (!str_eq(json_path_or_empty(was, "repository"),
+			json_path_or_empty(now, "repository")) ||
+		       !str_eq(json_path_or_empty(was, "stanza"),
+			       json_path_or_empty(now, "stanza")));
 }
 
 static bool section_changes(const json_t *before, const json_t *after, const char *path)
@@ -128,8 +171,9 @@ static enum err_code check_here(
 	if (section_changes(before, after, "backup") &&
 		backup_check_machine(s, json_object_get(after, "backup"), err) != ERR_OK)
 		return err->code;
+	bool returns = json_path(before, "removed.backup") != NULL && !changes_place(before, after);
 	if (is_first_backup(before, after) &&
-		backup_check_first(s, json_object_get(after, "backup"), err) != ERR_OK)
+		backup_check_first(s, json_object_get(after, "backup"), returns, err) != ERR_OK)
 		return err->code;
 	return shared_check_machine(s, changed, new_address, err);
 }
@@ -226,6 +270,14 @@ static void print_next_steps(const json_t *before, const json_t *after)
 	bool is_direct = json_path(after, "vip") != NULL && !by_pooler;
 	if (was_direct != is_direct || is_first_backup(before, after))
 		printf("PostgreSQL must be restarted for this: pgregentctl restart --rolling\n");
+	if (json_path(before, "removed.backup") == NULL &&
+		json_path(after, "removed.backup") != NULL)
+		printf("Backups are off, and the repository stays as it is. PostgreSQL keeps all "
+		       "WAL in pg_wal until it is restarted: pgregentctl restart --rolling\n");
+	if (changes_place(before, after))
+		printf("Unless the new place has the cluster's backups, archiving stops now and "
+		       "WAL stays in pg_wal. To begin an empty repository there, run: pgregentctl "
+		       "backup new-repository\n");
 	if (is_direct && json_path(before, "pooler") == NULL && json_path(after, "pooler") != NULL)
 		printf("The virtual IP still moves at each switchover. When all applications use "
 		       "the "

@@ -93,7 +93,7 @@ static const struct option {
 	{ "fast-failover", "TIME", INIT, TEXT, AT(fast_failover),
 		"replace a lost leader after 1s to 10s, such as 1500ms; or observe" },
 	{ "backup", "WHERE", INIT | SET, TEXT, AT(backup),
-		"back up to this shared directory, or as this YAML file says" },
+		"back up to this shared directory, as this YAML file says, or none" },
 	{ "standby-of", "TOKEN", INIT, TEXT, AT(standby_of),
 		"become the second site of the cluster that printed TOKEN" },
 	{ "from-backup", "WHERE", INIT, TEXT, AT(from_backup),

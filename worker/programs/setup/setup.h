@@ -155,7 +155,8 @@ json_t *backup_section_read(const char *where, struct err *err);
 
 /* For a cluster that gets its first section backup: its stanza is free, and nothing else archives.
  */
-MUST_USE enum err_code backup_check_first(struct setup *s, json_t *section, struct err *err);
+MUST_USE enum err_code backup_check_first(
+	struct setup *s, json_t *section, bool own_stanza, struct err *err);
 
 /* shared_settings.c: none of these changes anything on the machine. */
 /* Applies --vip, --hostname, --pooler and --no-pooler to the registry's "settings". */

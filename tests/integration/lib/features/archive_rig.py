@@ -1,5 +1,6 @@
 """Servers that write WAL without the leader key, and what the archive of a Backups rig has."""
 import glob
+import json
 import os
 import shutil
 import subprocess
@@ -26,6 +27,16 @@ def wait_archived(b: Backups, name: str) -> None:
     wait_until(lambda: name in archived(b, name[:8]), BOUND, "the archive has " + name, 0.2)
 
 
+def wait_noted(b: Backups, **wanted) -> None:
+    """Until the leader's note in the archive has these values."""
+    def has() -> bool:
+        for path in glob.glob(b.base + "/repo/archive/it/*/pgregent-leader.json"):
+            with open(path) as f:
+                return wanted.items() <= json.load(f).items()
+        return False
+    wait_until(has, BOUND, "the leader notes %s" % wanted, 0.2)
+
+
 def promote_by_hand(m: Member) -> None:
     m.sql("SELECT pg_promote(false)")
     wait_until(m.is_primary, BOUND, m.name + " is promoted")
@@ -38,7 +49,7 @@ def runtime_dir(m: Member) -> str:
 def push(m: Member, path: str, gated: bool = True) -> subprocess.CompletedProcess:
     """Runs the member's archive_command. Without the gate it is pgBackRest alone, as in 0.3.0."""
     command = ([program("pgregent-backup"), "pgbackrest-archive-push", runtime_dir(m)] if gated else
-               ["pgbackrest", "--config", runtime_dir(m) + "/pgbackrest.conf", "--stanza", "it", "archive-push"])
+               ["pgbackrest", "--config", runtime_dir(m) + "/pgbackrest.conf", "--stanza", "it", "archive-push", "--no-archive-async"])
     return subprocess.run([*command, path], cwd=m.dir + "/data", text=True, capture_output=True, timeout=BOUND, **as_pg_user())
 
 
