@@ -132,6 +132,8 @@ static void send_order(struct rebuild *r, const json_t *first)
 			"system_id", system_id, "timeline", json_object_get(primary, "timeline"),
 			"lsn", json_object_get(primary, "lsn"), "first", member_str(first, "name"),
 			"replaces", replaced_systems(&r->v), MAJOR_VERSIONS_KEY, majors);
+	json_object_set_new(json_path(body, "standby_cluster." REBUILD_KEY), "at",
+		json_integer(clock_wall_us() / 1000000));
 	config_patch(r->c, &r->v, body, &ans);
 	if (ans.status != 200)
 		fail("Could not write the order: PATCH /config returned status %ld: %s", ans.status,

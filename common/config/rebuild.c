@@ -15,8 +15,10 @@ void rebuild_settings(const json_t *doc, struct settings *s)
 	json_t *value;
 	unsigned n = 0;
 	*o = (struct rebuild_order){ .timeline = json_path_int(order, "timeline") };
+	o->at_s = json_path_int(order, "at");
 	memset(s->majors, 0, sizeof(s->majors));
-	if (o->timeline > 0 && str_to_lsn(json_path_or_empty(order, "lsn"), &o->lsn))
+	if (o->timeline > 0 && o->at_s >= 0 &&
+		str_to_lsn(json_path_or_empty(order, "lsn"), &o->lsn))
 		str_copy_or_empty(
 			o->system_id, sizeof(o->system_id), json_path_str(order, "system_id"));
 	str_copy_or_empty(o->first, sizeof(o->first), json_path_str(order, "first"));

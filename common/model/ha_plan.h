@@ -86,7 +86,7 @@ void ha_space_warning(const struct ha_view *view, const struct ha_memory *memory
 bool ha_repair_needed(const struct ha_memory *memory);
 /* X43 can leave a standby cluster without a leader. A reinit then copies the remote primary. */
 /* Whether this member has the data that pgregentctl reinit --from-remote has ordered. */
-bool ha_rebuild_is_done(const struct ha_view *view);
+bool ha_rebuild_is_done(const struct ha_view *view, const struct ha_memory *memory);
 bool ha_reinit_needs_no_leader(const struct settings *set, const struct ha_memory *memory);
 /* What is wrong with this replica and what happens next, for the member list. False: nothing. */
 bool ha_repair_problem(

@@ -1,6 +1,6 @@
 /* What pgregentctl reinit --from-remote writes to the dynamic configuration:
  *
- *   standby_cluster.rebuild: {system_id, timeline, lsn, first, replaces}
+ *   standby_cluster.rebuild: {system_id, timeline, lsn, at, first, replaces}
  *   major_versions: {SYSTEM_ID: MAJOR}
  *
  * The order stays for members that are down, and ends with the section at a promotion. The versions
@@ -21,6 +21,7 @@ struct rebuild_order {
 	char system_id[32];
 	int64_t timeline;
 	uint64_t lsn;
+	int64_t at_s;		/* since 1970 */
 	char first[LIMIT_NAME]; /* the member that copies the remote primary */
 	/* The other database systems whose data may be deleted. */
 	char replaces[REBUILD_SYSTEMS_MAX][32];

@@ -110,7 +110,7 @@ static json_t *describe_remote(const struct explain *ex)
 	int64_t lag_bytes =
 		comparable && remote->lsn > own_lsn ? (int64_t)(remote->lsn - own_lsn) : 0;
 	int64_t received_s = remote_primary_received_s(ex->server);
-	bool rebuilt = ha_rebuild_is_done(ex->view);
+	bool rebuilt = ha_rebuild_is_done(ex->view, ex->g->mem);
 	return json_pack("{s:s?,s:s,s:b,s:o?,s:o?,s:s?,s:o,s:o?,s:b,s:s?}", "name", site_name(ex),
 		"role", "primary", "follows", follows && !replaced, "lag_bytes",
 		comparable ? json_integer(lag_bytes) : NULL, "last_received",

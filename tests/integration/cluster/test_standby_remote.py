@@ -56,12 +56,14 @@ def test_remote_primary_is_replaced_by_one_behind(sites):
     assert not any(m.is_primary() for m in b.members)
 
 
-def test_reinit_of_a_cluster_that_has_the_timeline_id_of_the_remote(sites):
+@pytest.mark.parametrize("at_once", [False, True])
+def test_reinit_of_a_cluster_that_has_the_timeline_id_of_the_remote(sites, at_once):
     a, b = sites
     wait_until(lambda: all(m.streams_from_somebody() for m in b.members + a.members[1:]), 60, "all standbys stream")
     ctl, remote = Ctl(b), a.members[1]
     ctl.ok("promote-cluster", "--force")
     b.members[0].sql("INSERT INTO t VALUES (8)")
+    b.members[0].sql("SELECT pg_switch_wal(); CHECKPOINT")
     wait_until(lambda: has(b.members[1], 8), 60, "both members are on timeline 2")
     a.members[0].sql("INSERT INTO t VALUES (9)")
     Ctl(a).ok("switchover", "--candidate", "n1", "--force")
@@ -69,9 +71,12 @@ def test_reinit_of_a_cluster_that_has_the_timeline_id_of_the_remote(sites):
     done = ctl.run("demote-cluster", "--force", "--host", "127.0.0.1", "--port", str(remote.pg))
     assert done.returncode == 1 and b"standby_cluster was set, but no member has become the leader" in done.stderr
     wait_until(lambda: all("rule=X43" in m.proc.text() for m in b.members) and b.store.get("leader") is None, 90, "no member can lead", 0.5)
-    assert "Success" in ctl.ok("reinit", "it", "n1", "--force")
-    wait_until(lambda: b.store.get("leader") == "n1" and has(b.members[1], 9) and "Standby Leader" in ctl.ok("list"), 90, "n1 leads", 0.5)
-    assert "Success" in ctl.ok("reinit", "it", "n0", "--force")
+    if at_once:
+        assert "Success" in ctl.ok("reinit", "it", "--from-remote", "--force")
+    else:
+        assert "Success" in ctl.ok("reinit", "it", "n1", "--force")
+        wait_until(lambda: b.store.get("leader") == "n1" and has(b.members[1], 9) and "Standby Leader" in ctl.ok("list"), 90, "n1 leads", 0.5)
+        assert "Success" in ctl.ok("reinit", "it", "n0", "--force")
     remote.sql("INSERT INTO t VALUES (10)")
     wait_until(lambda: all(has(m, 10) and not has(m, 8) for m in b.members), 90, "both members have the remote primary's data")
 

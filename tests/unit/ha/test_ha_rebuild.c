@@ -138,6 +138,23 @@ static void test_a_new_copy_starts_before_the_keys_are_rewritten(void **state)
 	free(f);
 }
 
+static void test_diverged_data_at_a_later_lsn(void **state)
+{
+	(void)state;
+	for (int64_t days = 0; days <= 2; days += 2) {
+		struct fx *f = ordered("", "a", FX_SYSID);
+		has_new_data(f);
+		status_is_new(f, "a");
+		f->sql.receiver_streaming = false;
+		f->m.rewind.twin = f->m.timeline.diverged = f->m.timeline.told = true;
+		f->set.rebuild.at_s = f->v.wall_us / 1000000 - days * 86400;
+		fx_run(f);
+		assert_int_equal(
+			fx_task(f) != NULL && fx_task(f)->task.kind == TASK_REINIT, days == 0);
+		free(f);
+	}
+}
+
 /* The order stays in the configuration, and must not delete anything a second time. */
 static void test_other_data_is_kept(void **state)
 {
@@ -161,6 +178,7 @@ int main(void)
 		cmocka_unit_test(test_the_first_member),
 		cmocka_unit_test(test_the_others_wait_for_the_new_leader),
 		cmocka_unit_test(test_a_new_copy_starts_before_the_keys_are_rewritten),
+		cmocka_unit_test(test_diverged_data_at_a_later_lsn),
 		cmocka_unit_test(test_other_data_is_kept) };
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -3,15 +3,17 @@
  * step follows from the order, the DCS keys and the data directory, so a new worker goes on. */
 #include "worker/ha/replica/replica.h"
 
-#define RETRY_MS 10000
-#define LOOK_MS	 500
+#define RETRY_MS   10000
+#define DIVERGED_S (24 * 3600)
+#define LOOK_MS	   500
 
 enum data { DATA_NONE, DATA_OLD, DATA_NEW, DATA_FOREIGN };
 
 /* A base backup begins with a checkpoint, so a copy that was made after the order is not before it.
  */
-static enum data data_of(const struct ha_view *v, const struct rebuild_order *o)
+static enum data data_of(const struct ha_view *v, const struct ha_memory *m)
 {
+	const struct rebuild_order *o = &v->set->rebuild;
 	const struct pg_files *f = v->files;
 	const struct pg_sql *sql = v->sql;
 	if (!f->dir_exists || (f->dir_readable && f->dir_empty) || f->mark == PG_MARK_REPLACING ||
@@ -21,6 +23,10 @@ static enum data data_of(const struct ha_view *v, const struct rebuild_order *o)
 		return DATA_OLD;
 	if (!str_eq(v->system_id, o->system_id) || !f->control.valid)
 		return DATA_FOREIGN;
+	/* Diverged data that pg_rewind cannot repair may be at any LSN. The order stays in the
+	 * configuration, and must not delete what diverges much later. */
+	if (m->timeline.diverged && m->timeline.told && v->wall_us / 1000000 - o->at_s < DIVERGED_S)
+		return DATA_OLD;
 	bool caught_up = sql->valid && sql->receiver_streaming &&
 			 !rebuild_is_before(o, sql->timeline, sql->replay_lsn);
 	return !caught_up && rebuild_is_before(
@@ -29,10 +35,10 @@ static enum data data_of(const struct ha_view *v, const struct rebuild_order *o)
 		       : DATA_NEW;
 }
 
-bool ha_rebuild_is_done(const struct ha_view *v)
+bool ha_rebuild_is_done(const struct ha_view *v, const struct ha_memory *m)
 {
 	return v->set != NULL && v->files->valid && v->task == TASK_NONE &&
-	       v->set->rebuild.system_id[0] != '\0' && data_of(v, &v->set->rebuild) == DATA_NEW;
+	       v->set->rebuild.system_id[0] != '\0' && data_of(v, m) == DATA_NEW;
 }
 
 /* Whether /initialize or /status still describes the old data. */
@@ -138,7 +144,7 @@ bool rule_rebuild(struct step *s)
 	if (!s->v->files->valid)
 		return !s->has_lock &&
 		       plan_done(s, RULE_X5, "waiting for the state of the data directory");
-	switch (data_of(s->v, o)) {
+	switch (data_of(s->v, s->m)) {
 	case DATA_OLD: return replace_old_data(s, o);
 	case DATA_NEW: return keys_are_old(s, o) && lead_with_new_data(s);
 	case DATA_NONE:
