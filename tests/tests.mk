@@ -38,7 +38,7 @@ $(SIM_BIN): $(call obj,$(wildcard tests/sim/*.c) common/dcs/versions.c worker/pr
 ## Tests in tiers; each ends with "N passed, N failed, N skipped"
 check: ## 1 minute after a build: unit tests, simulator scenarios and corpus, layering
 	@tests/run/tier.sh check
-test: deps-install ## 15 minutes: also lint, fuzzer corpus, and every feature and DCS on real servers
+test: deps-install ## 15 minutes: also lint, fuzzer corpus, and the main features on real servers
 	@tests/run/tier.sh test
 test-full: deps-install deps-install-web ## hours: also all integration tests, more seeds and a deeper search
 	@tests/run/tier.sh full

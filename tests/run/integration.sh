@@ -21,10 +21,12 @@ pytest=(/usr/bin/python3 -B -m pytest -p no:cacheprovider -q --no-header -rfEsx)
 if [ "${1:-}" = --quick ]; then
 	mapfile -t tests < <(awk '/^[a-z]/ {print "tests/integration/" $1}' tests/integration/quick.txt)
 	jobs=${JOBS:-$((2 * $(nproc)))}
+	# The life test takes as long as all other tests that need root. Unlike load, loadgroup hands out the tests one by one, in their order.
+	distribution=loadgroup root_jobs=(-n 2 --dist loadgroup)
 else
 	tests=("${@:2}")
 	# Some tests of the whole suite keep a processor busy, and others have tight time limits.
-	jobs=${JOBS:-$(nproc)}
+	jobs=${JOBS:-$(nproc)} distribution=load root_jobs=()
 	[ -z "${1:-}" ] || pytest+=(-k "$1")
 fi
 pytest+=("${tests[@]:-tests/integration}")
@@ -47,10 +49,10 @@ if [ "$(id -u)" -eq 0 ]; then
 fi
 # The tests that need root (PID namespaces, capabilities, mounts) have a process of their own. For other users conftest.py skips them.
 {
-	"${pytest[@]}" -m "root$only" --durations=5 >"$out.root" 2>&1
+	"${pytest[@]}" "${root_jobs[@]}" -m "root$only" --durations=5 >"$out.root" 2>&1
 	echo $? >"$out.root.rc"
 } &
-run "${as_user[@]}" "${pytest[@]}" -n "$jobs" --dist load --durations=15 -m "not root and not alone$only"
+run "${as_user[@]}" "${pytest[@]}" -n "$jobs" --dist "$distribution" --durations=15 -m "not root and not alone$only"
 wait
 run sh -c 'cat "$1"; exit "$(cat "$1.rc")"' sh "$out.root"
 run "${as_user[@]}" "${pytest[@]}" -m "alone and not root$only"

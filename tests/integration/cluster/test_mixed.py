@@ -36,6 +36,21 @@ def start_from(c, first):
     first.sql("CREATE TABLE probe (v bigint PRIMARY KEY, who text)")
 
 
+def test_a_switchover_in_each_direction(work):
+    c = Cluster(work, n=2, member=Either, ttl=20, loop_wait=2, retry_timeout=3)
+    n0, n1 = c.members
+    n0.program = "patroni"
+    try:
+        start_from(c, n0)
+        with WriteProbe(c) as w:
+            w.first_ack()
+            switch(c, n0, n1)
+            switch(c, n1, n0)
+        assert w.overlaps() == []
+    finally:
+        c.stop()
+
+
 def test_they_lead_and_follow_each_other(mixed):
     c = mixed
     n0, n1, n2 = c.members
