@@ -1,21 +1,24 @@
 """The virtual IP is where clients are served, and on one machine only, in clusters of pgregent init."""
 import base64
 import json
+import os
 import shutil
 import subprocess
 import time
 
 import pytest
 
-from basics.util import wait_until
+from basics.util import BUILD, wait_until
 from features.one_address import VIP, AddressLog, Application, holders, install_authorities, printed_string, wait_holder
 from features.short_lease import wait_short_lease
+from members.released import BUILT, install, require_release
 from namespaces.machines import CONFIG, create_application, etcdctl, machines_on_bridge, wait_cluster
 from namespaces.own_network import ip
 
 pytestmark = pytest.mark.root
 FRONT_VIP = "10.79.0.100"
 BOUND = 120
+RELEASE = "3bb1fa84"
 
 
 @pytest.fixture
@@ -51,6 +54,68 @@ def wait_writes(m, text):
 
 def wait_other_holder(machines, former, address=VIP):
     return wait_until(lambda: (now := holders(machines, address)) and former not in now and now[0], BOUND, "another holder", every=0.2)
+
+
+def break_pooler(m):
+    m.ok("sh", "-c", f"mount --bind /usr/bin/false {shutil.which('pgbouncer') or '/usr/sbin/pgbouncer'} && pkill -KILL -x pgbouncer")
+
+
+def switch_over(machines, to):
+    wait_cluster(machines, "Quorum Standby", BOUND)
+    command = ("pgregentctl", "switchover", "--candidate", to.name, "--force")
+    wait_until(lambda: "Successfully" in to.run(*command).stdout, BOUND, "a switchover", every=2)
+
+
+def test_the_address_moves_to_a_pooler_that_serves(machines):
+    log, (first, second, _) = AddressLog(), machines
+    for m in (first, second):
+        log.watch(m)
+    token = first.init_cluster("--vip", VIP, "--pooler")
+    wait_cluster([first])
+    first.ok("pgregentctl", "edit-config", "--force", "--set", "ttl=15", "--set", "loop_wait=5", "--set", "retry_timeout=5")
+    second.join(token)
+    create_application(wait_cluster([first, second]))
+    with Application(printed_string(first)) as app:
+        wait_holder(machines, first)
+        app.wait_commit()
+        break_pooler(first)
+        wait_holder(machines, second)
+        app.wait_commit()
+    assert log.overlaps() == []
+
+
+def test_members_of_the_last_release_share_the_lease(machines):
+    require_release(RELEASE)
+    log, (old, second, third) = AddressLog(), machines
+    for m in machines:
+        log.watch(m)
+    programs = old.disk + "/var/lib/programs"
+    os.mkdir(programs)
+    install(f"{BUILT}/{RELEASE}/build/release", programs)
+    old.env["PATH"] = "/var/lib/programs:" + old.env["PATH"]
+    with Application(printed_string(start_cluster(machines, 20, "--vip", VIP, "--pooler", "--fast-failover", "8s"))) as app:
+        wait_holder(machines, old, bound=BOUND)
+        switch_over(machines, second)
+        old.power_off()
+        wait_holder(machines, second, bound=BOUND)
+        old.power_on()
+        log.watch(old)
+        old.start("pgregent", CONFIG)
+
+        # The leader of 0.3.0 waits for the lease of a replica that has made a promise.
+        switch_over(machines, old)
+        app.wait_commit(BOUND)
+        second.power_off()
+        wait_holder(machines, old, bound=BOUND)
+        app.wait_commit(BOUND)
+
+        spans = len(log.spans)
+        install(BUILD, programs)
+        old.ok("pgregentctl", "upgrade")
+        break_pooler(old)
+        wait_holder(machines, third, bound=BOUND)
+        app.wait_commit(BOUND)
+    assert log.overlaps() == [] and len(log.spans) == spans + 1
 
 
 def test_a_leader_on_a_dead_link_gives_way_to_the_member_that_has_one(machines):
@@ -92,7 +157,7 @@ def test_the_address_leaves_a_dead_pooler_and_then_a_lost_replica(machines):
     with Application(printed_string(leader)) as app:
         wait_holder(machines, leader, bound=BOUND)
         app.wait_commit(BOUND)
-        leader.ok("sh", "-c", f"mount --bind /usr/bin/false {shutil.which('pgbouncer') or '/usr/sbin/pgbouncer'} && pkill -KILL -x pgbouncer")
+        break_pooler(leader)
         replica = wait_other_holder(machines, leader)
         app.wait_commit(BOUND)
 
@@ -129,7 +194,8 @@ def test_a_new_worker_removes_an_address_that_is_not_its_own(machines):
 
 def test_a_kernel_that_refuses_the_address_is_a_fault_of_its_machine(machines):
     machines[0].ok("ip", "address", "add", "fd00:78::1/64", "dev", "eth0", "nodad")
-    machines[0].ok("pgregent", "init", "--vip", "fd00:78::100", "vip.interface=eth0", "--no-start")
+    machines[0].ok("pgregent", "init", "--vip", "fd00:78::100", "--no-start")
+    machines[0].write(CONFIG, machines[0].read(CONFIG) + "vip: {interface: eth0}\n")
     machines[0].ok("sh", "-c", "echo 1 >/proc/sys/net/ipv6/conf/eth0/disable_ipv6")
     machines[0].start("pgregent", CONFIG)
     wait_cluster(machines[:1])

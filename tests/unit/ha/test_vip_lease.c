@@ -9,7 +9,7 @@
 #include "common/core/str.h"
 #include "worker/ha/lease/vip_lease.h"
 
-#define T0	 100000
+#define START_MS 100000
 #define MY_ID	 1
 #define LEASE_MS 20450 /* with the timings below */
 #define NEVER	 (-1)
@@ -25,7 +25,7 @@ static struct scene {
 	struct vip_lease l;
 	int64_t now_ms;
 	bool present, link_down, in_use, dcs_down;
-	/* The first time of each since T0, and the number of announcements. */
+	/* The first time of each since START_MS, and the number of announcements. */
 	int64_t took_ms, released_ms, added_ms, removed_ms;
 	unsigned announcements;
 } scene;
@@ -53,11 +53,11 @@ static void begin(const char *leader, bool follows_pooler)
 			.pooler_reaches_primary = true,
 			.takes_order = true },
 		.l.holder_id = MY_ID,
-		.now_ms = T0 };
+		.now_ms = START_MS };
 	str_copy_or_empty(scene.c.leader, sizeof(scene.c.leader), leader);
 	if (str_eq(leader, "a"))
-		scene.keeper =
-			(struct keeper){ .phase = KEEPER_HOLDING, .lease_until_ms = 100 * T0 };
+		scene.keeper = (struct keeper){ .phase = KEEPER_HOLDING,
+			.lease_until_ms = 100 * START_MS };
 }
 
 static void note(int64_t *first_ms, bool happens, int64_t from_ms)
