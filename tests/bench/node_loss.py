@@ -214,6 +214,8 @@ def main() -> int:
             print_cost_at_rest(machines, leader, args.rest)
         if args.ttl:
             leader.ok("pgregentctl", "edit-config", "--force", "--set", f"ttl={args.ttl}")
+        # With fast_failover the string has that time instead.
+        if args.ttl and not args.fast_failover:
             wait_until(lambda: f"tcp_user_timeout={args.ttl * 375}&" in printed_string(leader), 30, "the string has the new ttl")
         strings = {driver: text for driver, text in printed_strings(leader).items() if args.driver in (None, driver)}
         for driver in [args.driver] if args.driver else PROGRAMS:
