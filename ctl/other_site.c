@@ -237,20 +237,20 @@ static bool was_promoted_later(
 	return own != 0 && own < site_server_position(tree, other, NULL).timeline;
 }
 
-static void refuse_unable_to_follow(
-	const struct view *v, const json_t *report, const struct site *s)
+/* The timelines of two database systems cannot be compared. */
+static void print_loss(
+	const json_t *tree, const struct view *v, const json_t *report, const struct site *s)
 {
 	const char *system_id = json_path_str(report, "system_id");
-	if (system_id != NULL && v->system_id[0] != '\0' && !str_eq(system_id, v->system_id))
-		fail("The site %s has the system identifier %s, and this one has %s, as after a "
-		     "major "
-		     "upgrade at one of them. Neither can follow the other, and nothing was "
-		     "changed. "
-		     "Build one of them again as the standby site, as second-site.md describes.",
-			s->name, system_id, v->system_id);
-	if (document_paused(v->config))
-		fail("This cluster is in maintenance mode, in which its members are not demoted. "
-		     "Nothing was changed. Run pgregentctl resume first.");
+	if (system_id == NULL || v->system_id[0] == '\0' || str_eq(system_id, v->system_id)) {
+		site_loss_print(
+			tree, v, s->name, (struct address){ s->source_host, s->source_port });
+		return;
+	}
+	printf("The demotion discards an unknown amount of WAL: the site %s has another system "
+	       "identifier, as after a major upgrade. This site can follow it only after "
+	       "pgregentctl reinit %s --from-remote, which replaces all data here.\n",
+		s->name, v->scope);
 }
 
 void other_site_check_demotion(
@@ -265,8 +265,10 @@ void other_site_check_demotion(
 			check_follower(tree, v, &s);
 		return;
 	}
-	refuse_unable_to_follow(v, report, &s);
-	site_loss_print(tree, v, s.name, (struct address){ s.source_host, s.source_port });
+	if (document_paused(v->config))
+		fail("This cluster is in maintenance mode, in which its members are not demoted. "
+		     "Nothing was changed. Run pgregentctl resume first.");
+	print_loss(tree, v, report, &s);
 	(void)fflush(stdout);
 	if (!o.discard_commits && !was_promoted_later(tree, v, report, &s))
 		fail("%s, so nothing was changed. To keep this site's commits, run demote-cluster "
