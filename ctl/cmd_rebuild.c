@@ -74,14 +74,22 @@ static void check_members(const struct rebuild *r)
 static const json_t *find_first(struct rebuild *r)
 {
 	for (int64_t until_ms = clock_boot_ms() + ASK_MS;; read_status(r)) {
+		const json_t *diverged = NULL;
 		size_t i;
 		json_t *m;
 		json_array_foreach(members_of(r), i, m)
 		{
-			if (json_is_object(json_path(m, "site_replication.primary")) &&
-				member_may_lead(m))
+			if (!json_is_object(json_path(m, "site_replication.primary")))
+				continue;
+			if (member_may_lead(m))
 				return m;
+			/* A diverged member shows the tag nofailover until its data is replaced. */
+			if (str_starts(member_str(m, "state"), "diverged") ||
+				(diverged == NULL && !streams(m)))
+				diverged = m;
 		}
+		if (diverged != NULL)
+			return diverged;
 		if (clock_boot_ms() >= until_ms)
 			fail("No host of standby_cluster.host (%s) responds as a primary to the "
 			     "rewind "
