@@ -151,6 +151,9 @@ class Host(Machine):
 
     def must(self, *argv: object) -> str:
         command = self.type(*argv)
+        # The agents of two sites also write the dynamic configuration, and edit-config then has to be repeated.
+        if not command.ok and "aborted due to concurrent changes" in command.output:
+            command = self.type(*argv)
         if not command.ok:
             raise Violation(f"{command.line} failed on {self.name}: {command.output}")
         return command.output

@@ -37,9 +37,9 @@ SITE_REGRESSIONS = {
 # With --must-fail, any other violation of these lives is an error.
 EXPECTED_VIOLATIONS = {"subscriber_behind_at_exchange": "the subscriber has transaction", "stanza_of_the_standby_site": "database app went from",
                        "stopped_site_starts": "although it could reach the promoted site", "two_primaries": "stops writing"}
-SITES = script(("exchange", {"between": "nothing"}), ("standby_site_lost", {"how": "power"}), "site_returns", ("primary_site_lost", {"how": "power"}),
-               ("site_returns", {"cut_off": True, "prevails": False}), ("data_replaced", {"how": "restore"}),
-               ("data_replaced", {"how": "upgrade"}), "exchange", "both_sites_lost", **SMALL_SITES)
+SITES = script(("data_replaced", {"how": "restore"}), ("data_replaced", {"how": "upgrade"}), ("standby_site_lost", {"how": "power"}), "site_returns",
+               ("primary_site_lost", {"how": "power"}), ("site_returns", {"cut_off": True, "prevails": False}), ("exchange", {"between": "blackout"}),
+               "standby_site_replaced", **SMALL_SITES)
 STOPS = script(("stop_and_start", {"whole": True, "reboot": True}), ("stop_and_start", {"whole": False, "reboot": False}), unlogged=True)
 PLACES = script(("new_addresses", {"whole": True}), "second_site", ("new_addresses", {"whole": False}), witness=True, subscriber=True)
 CUTS = script("cut_during_clone", "blackout", "cut_during_clone", ("power_cut", {"until_failover": True}), parent_of_root=True, mount_point=True,
