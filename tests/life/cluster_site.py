@@ -148,6 +148,10 @@ class Site:
                 host.disks.mount(path)
         if self.variation.parent_of_root:
             host.shell(f"mkdir -p {PARENT_OF_ROOT}; sync /var/lib")
+        if self.variation.second_site_nodes:
+            # reinit --from-remote has no --bin-dir, so each version has to be in a place where the agent looks for it.
+            links = "".join(f"; ln -s {programs_of(major)} /usr/libexec/postgresql{major}" for major in self.variation.majors)
+            host.ok("sh", "-ec", "mount -t tmpfs none /usr/libexec" + links)
         for major in self.variation.majors if self.variation.protect_commits else ():
             commit_module.install(host, programs_of(major), commit_module.module_file(major))
 
