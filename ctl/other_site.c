@@ -259,15 +259,16 @@ void other_site_check_demotion(
 	json_auto_t *tree = node_configuration(c, v->scope);
 	if (json_path(tree, "raft.site") == NULL)
 		return;
+	/* The primary would keep running, while the other site takes this one for its standby. */
+	if (document_paused(v->config))
+		fail("This cluster is in maintenance mode, in which its members are not demoted. "
+		     "Nothing was changed. Run pgregentctl resume first.");
 	AUTO(site) s = ask_site(tree);
 	if (!is_rival(v, report, &s)) {
 		if (o.to_other_site && str_is_slot_name(s.slot))
 			check_follower(tree, v, &s);
 		return;
 	}
-	if (document_paused(v->config))
-		fail("This cluster is in maintenance mode, in which its members are not demoted. "
-		     "Nothing was changed. Run pgregentctl resume first.");
 	print_loss(tree, v, report, &s);
 	(void)fflush(stdout);
 	if (!o.discard_commits && !was_promoted_later(tree, v, report, &s))

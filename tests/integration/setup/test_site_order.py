@@ -199,6 +199,15 @@ def test_a_cut_heals_and_the_last_promotion_is_given_up(work, backups):
         wait_rows([first, second], "1,2,4,5")
 
 
+def test_a_site_in_maintenance_mode_is_not_demoted(work):
+    with machines_on_bridge(work, 2) as (first, second):
+        link_sites([first], second)
+        first.ok("pgregentctl", "pause", "--wait")
+        done = first.run("timeout", "30", "pgregentctl", "demote-cluster", "--force")
+        assert done.returncode == 1 and "Run pgregentctl resume first" in done.stderr, done
+        assert "standby_cluster" not in first.ok("pgregentctl", "show-config")
+
+
 def test_both_sites_are_promoted_during_a_cut(work):
     with machines_on_bridge(work, 2) as (first, second):
         link_sites([first], second)
