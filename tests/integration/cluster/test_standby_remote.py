@@ -56,6 +56,15 @@ def test_remote_primary_is_replaced_by_one_behind(sites):
     assert not any(m.is_primary() for m in b.members)
 
 
+def test_the_cause_of_not_streaming_comes_from_the_primary_among_several_hosts(sites):
+    def status():
+        return Ctl(b).run("status").stdout.decode()
+    a, b = sites
+    Ctl(a).ok("switchover", "--candidate", "n1", "--force")
+    Ctl(b).ok("edit-config", "--force", "-s", "standby_cluster.primary_slot_name=mistyped")
+    wait_until(lambda: 'replication slot "mistyped" does not exist' in status(), 90, status, every=1)
+
+
 @pytest.mark.parametrize("at_once", [False, True])
 def test_reinit_of_a_cluster_that_has_the_timeline_id_of_the_remote(sites, at_once):
     a, b = sites

@@ -100,6 +100,19 @@ def test_the_sites_report_to_each_other(work):
         wait_until(lambda: "site_promotion: 1" in second.ok("pgregentctl", "show-config"), 30, "the standby site has its number", every=1)
 
 
+def test_the_slot_of_the_other_site_outlasts_a_new_list_of_slots(work):
+    with machines_on_bridge(work, 2) as (first, second):
+        link_sites([first], second)
+        first.ok("pgregentctl", "edit-config", "--force", "-s", "slots={mine: {type: physical}}")
+        wait_until(lambda: "site_site2" in first.ok("pgregentctl", "show-config"), 60, "the slot is back", every=1)
+        assert "added the other site's slot" in first.logged()
+        commit([first], 2)
+        wait_rows([second], "1,2")
+        first.ok("pgregent", "leave", "--site", "site2", "--force")
+        wait_until(lambda: ask(first, "SELECT string_agg(slot_name, ',') FROM pg_replication_slots") == "mine", 60, "the slot is dropped", every=1)
+        assert "site_site2" not in first.ok("pgregentctl", "show-config")
+
+
 def test_a_stopped_site_is_started_after_the_promotion(work):
     with machines_on_bridge(work, 2) as (first, second):
         link_sites([first], second)

@@ -12,6 +12,7 @@
 #include "worker/postgres/client/co_sql.h"
 #include "worker/postgres/operations/identify.h"
 #include "worker/server/installed.h"
+#include "worker/server/remote_primary.h"
 
 #define SQL_MS	   5000
 #define STALLED_MS 3000 /* without streaming and replay, before the first check */
@@ -26,7 +27,9 @@ struct receiver_check {
 	struct co co;
 	struct server *srv;
 	struct pgc local, remote;
-	struct pg_target upstream;
+	struct pg_target upstream,
+		asked; /* the upstream of a standby leader may be a list of hosts */
+	unsigned host_index;
 	struct seq_identify identify;
 	char slot[LIMIT_SLOT_NAME];
 	struct findings {
@@ -92,6 +95,34 @@ static bool ask_for_wal(struct receiver_check *rc)
 	return true;
 }
 
+static bool is_same_upstream(const struct pg_target *a, const struct pg_target *b)
+{
+	return str_eq(a->host, b->host) && str_eq(a->port, b->port);
+}
+
+static unsigned host_count(const struct receiver_check *rc)
+{
+	unsigned count = 1;
+	for (const char *at = rc->upstream.host; *at != '\0'; at++)
+		count += *at == ',';
+	return count;
+}
+
+/* Of several hosts, only the primary says anything about the slot and the WAL. */
+static bool asked_the_sender(const struct receiver_check *rc)
+{
+	const struct remote_facts *remote = remote_primary_peek(rc->srv);
+	return host_count(rc) == 1 || (remote != NULL && is_same_upstream(&remote->at, &rc->asked));
+}
+
+/* Returns false for a host that is known not to be the primary. */
+static bool choose_next_host(struct receiver_check *rc)
+{
+	rc->asked = rc->upstream;
+	pgctx_one_host(&rc->asked, rc->host_index++);
+	return asked_the_sender(rc) || remote_primary_peek(rc->srv) == NULL;
+}
+
 static void check_step(struct co *co)
 {
 	struct receiver_check *rc = (struct receiver_check *)co;
@@ -104,26 +135,27 @@ static void check_step(struct co *co)
 		installed_check(rc->srv, UPDATE_MS, rc->changed, rc->arg);
 	rc->identify.p = &rc->srv->pg;
 	rc->identify.conn = &rc->remote;
-	rc->identify.member = &rc->upstream;
-	co_call(co, &rc->identify.co, seq_identify_step);
-	CO_WAIT(co);
+	rc->identify.member = &rc->asked;
+	co->ok = false;
+	for (rc->host_index = 0; !co->ok && !co->cancelled && rc->host_index < host_count(rc);) {
+		if (!choose_next_host(rc))
+			continue;
+		pgc_close(&rc->remote);
+		co_call(co, &rc->identify.co, seq_identify_step);
+		CO_WAIT(co);
+	}
 	if (!co->ok) {
 		note_error(rc, "a replication session there fails");
 		CO_RETURN(co, false, "no login");
 	}
 	rc->in_run.reached_since_ms =
 		rc->last.reached_since_ms != 0 ? rc->last.reached_since_ms : clock_boot_ms();
-	if (!ask_for_wal(rc))
+	if (!asked_the_sender(rc) || !ask_for_wal(rc))
 		CO_RETURN(co, true, "logged in");
 	CO_WAIT(co);
 	if (!co->ok)
 		note_error(rc, "the request for WAL fails");
 	CO_END(co);
-}
-
-static bool is_same_upstream(const struct pg_target *a, const struct pg_target *b)
-{
-	return str_eq(a->host, b->host) && str_eq(a->port, b->port);
 }
 
 static void on_checked(struct co *co, void *arg)

@@ -75,6 +75,26 @@ static void follow_nodes(struct node *n, const struct entry *registry, struct en
 			json_path_or_empty(wanted, "host"));
 }
 
+/* An edit-config that replaces `slots` removes the other site's slot, without which that site
+ * cannot stream. pgregent leave --site removes the site before its slot, so the registry is read
+ * again after the configuration. */
+static void keep_slot(struct node *n, const struct entry *registry, struct entry *config)
+{
+	char key[4 * LIMIT_NAME], slot[64];
+	const char *scope = json_path_or_empty(registry->doc, "site.scope");
+	AUTO(entry) fresh = { .doc = NULL };
+	site_slot_name(scope, slot);
+	if (json_object_get(json_object_get(config->doc, "slots"), slot) != NULL ||
+		!registry_get(n, registry->doc, false, &fresh) ||
+		!str_eq(json_path_str(fresh.doc, "site.scope"), scope))
+		return;
+	if (json_object_set_new(json_map_at(config->doc, "slots"), slot, site_slot()) == 0 &&
+		entry_put(n, config_key(n, key), config, NULL) == ERR_OK)
+		log_warning("added the other site's slot to the setting slots again; "
+			    "pgregent leave --site removes it for good slot=%s",
+			slot);
+}
+
 /* Keeps site_promotion in the configuration, and the highest order of each site in the registry. A
  * write that fails is repeated by the next round. */
 static void keep_order(struct node *n, const struct entry *registry, struct entry *config)
@@ -187,6 +207,7 @@ void site_step(struct node *n, const struct entry *registry)
 		json_object_size(config.doc) > 0) {
 		follow_nodes(n, registry, &config);
 		keep_order(n, registry, &config);
+		keep_slot(n, registry, &config);
 	}
 	if (m->site.pid != 0 || !authorities_complete(m->authorities, registry->doc))
 		return;
