@@ -13,6 +13,7 @@
 #include "ctl/ctl.h"
 #include "ctl/follow.h"
 #include "ctl/operations.h"
+#include "ctl/other_site.h"
 #include "ctl/pg_upgrade_leader.h"
 
 #define ROUTE		  "/pgregent/pg-upgrade"
@@ -421,16 +422,38 @@ static void back(struct run *r)
 	follow_back(r, request(r, json_array_get(members(r), r->f.asked), body), before);
 }
 
+/* At a superseded site, which elects no leader, a member with the new version ends the upgrade.
+ * NULL at any other cluster. */
+static const json_t *member_of_superseded_site(const struct run *r)
+{
+	json_auto_t *report = other_site_report(r->c, r->v.scope);
+	const char *name;
+	json_t *word;
+	if (!pgu_is_new(&r->u) || pgu_ended(&r->u) || !other_site_supersedes(report))
+		return NULL;
+	json_object_foreach(json_object_get(r->f.state, "members"), name, word)
+	{
+		const json_t *m = member_find(&r->v, name);
+		const char *state = member_str(m, "state");
+		if (str_eq(json_string_value(word), pgu_part_word(PGU_PART_NEW)) &&
+			(str_eq(state, "running") || str_eq(state, "in archive recovery")))
+			return m;
+	}
+	return NULL;
+}
+
 static void finish(struct run *r)
 {
 	json_auto_t *body = json_pack("{s:s}", "action", "finish");
 	operations_ask(&r->v, CMD_PG_UPGRADE_FINISH, NULL);
+	const json_t *stand_in = member_of_superseded_site(r);
 	if (r->u.phase == PGU_UPGRADED) {
-		pg_upgrade_warn_of_backup(r->c, leader(r), r->u.to);
+		pg_upgrade_warn_of_backup(r->c, stand_in != NULL ? stand_in : leader(r), r->u.to);
 		confirm(r, "Remove the old version's data from all members? --back is not possible "
 			   "afterwards");
 	}
-	struct pg_upgrade written = r->u.phase == PGU_FINISHING || r->u.phase == PGU_FINISHED
+	struct pg_upgrade written = stand_in != NULL ? request(r, stand_in, body)
+				    : r->u.phase == PGU_FINISHING || r->u.phase == PGU_FINISHED
 					    ? r->u
 					    : request(r, leader(r), body);
 	if (document_paused(r->v.config) && written.phase == PGU_FINISHING &&

@@ -283,9 +283,16 @@ static void back(struct requests *rq, uint64_t id, const json_t *body, struct pg
 	submit(rq, id, &u, false);
 }
 
-/* The kept replica is the only other copy of the data until the new version has a leader. */
+/* The kept replica is the only other copy of the data until the new version has a leader. A
+ * superseded site gets no leader, and must end its upgrade before it can be demoted. */
 static void finish(struct requests *rq, uint64_t id, struct pg_upgrade u)
 {
+	if (site_is_superseded(&rq->g->set, &rq->server->site.other) && pgu_is_new(&u) &&
+		rq->server->probe.facts.valid && str_eq(rq->server->system_id, u.new_system_id)) {
+		u.phase = PGU_FINISHED;
+		submit(rq, id, &u, false);
+		return;
+	}
 	if (u.phase != PGU_UPGRADED || !rq->server->probe.facts.valid ||
 		rq->server->probe.facts.in_recovery ||
 		!str_eq(rq->server->system_id, u.new_system_id)) {

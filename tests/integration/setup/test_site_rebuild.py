@@ -115,3 +115,23 @@ def test_after_a_major_upgrade(work):
         leader.ok("pgregentctl", "promote-cluster", "--force")
         leader.ok("pgregentctl", "reinit", "site2", replica.name, "--force", "--wait")
         commit(leader, 5, [first, replica])
+
+
+def test_a_site_is_lost_before_its_major_upgrade_is_finished(work):
+    new_bin = programs_of(17)
+    with machines_on_bridge(work, 2) as (first, second):
+        two_sites(first, [second])
+        first.ok("pgregentctl", "pg-upgrade", "--to", "17", "--bin-dir", new_bin, "--keep", "none", "--force")
+        commit(first, 2, [])
+        first.power_off()
+        second.ok("pgregentctl", "promote-cluster", "--force")
+        commit(second, 3, [])
+        first.reboot()
+        wait_status(first, "condition=site_superseded")
+        assert "pg-upgrade --finish" in first.run("pgregentctl", "demote-cluster", "--force").stderr
+        finish = ("pgregentctl", "pg-upgrade", "--finish", "--force")
+        wait_until(lambda: first.run(*finish).returncode == 0, 90, lambda: first.run(*finish).stderr, every=2)
+        first.ok("pgregentctl", "demote-cluster", "--force")
+        first.ok("pgregentctl", "reinit", "main", "--from-remote", "--force")
+        commit(second, 4, [first])
+        assert rows(first) == ["1", "3", "4"]

@@ -13,6 +13,9 @@ enum pgu_data {
 };
 enum pgu_data pgu_data_of(const struct ha_view *v, const struct pg_upgrade *u);
 enum pgu_part pgu_part_of(const struct ha_view *v);
+/* Whether reinit --from-remote replaces the result of this finished upgrade. The other site may
+ * still have the old version, whose copy must not be taken for a member that missed the upgrade. */
+bool pgu_is_overruled(const struct ha_view *v, const struct pg_upgrade *u);
 /* Whether a major upgrade prevents this member's PostgreSQL from serving clients. */
 bool pgu_holds_back(const struct ha_view *v);
 /* Writes to `out` why no upgrade can start, or "" if one can. `keep` is the value of --keep, or

@@ -99,10 +99,17 @@ enum pgu_part pgu_part_of(const struct ha_view *v)
 	return data == PGU_DATA_OLD && pgu_keeps(v->c, v->name) ? PGU_PART_KEPT : PGU_PART_OLD;
 }
 
+bool pgu_is_overruled(const struct ha_view *v, const struct pg_upgrade *u)
+{
+	return u->phase == PGU_FINISHED && v->set != NULL && v->set->standby_cluster &&
+	       v->set->rebuild.system_id[0] != '\0' &&
+	       rebuild_replaces(&v->set->rebuild, u->new_system_id);
+}
+
 bool pgu_holds_back(const struct ha_view *v)
 {
 	const struct pg_upgrade *u = pgu_peek(v->c);
-	if (u == NULL || v->pg_upgrade.runs)
+	if (u == NULL || v->pg_upgrade.runs || pgu_is_overruled(v, u))
 		return v->pg_upgrade.runs;
 	enum pgu_data data = pgu_data_of(v, u);
 	if (u->phase == PGU_UPGRADING)

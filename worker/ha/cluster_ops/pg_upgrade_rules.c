@@ -323,7 +323,7 @@ bool rule_pg_upgrade(struct step *s)
 			"not starting the data from before a major upgrade that the DCS no longer "
 			"has: run pgregentctl reinit, or remove " PGU_KEPT_FILE
 			" to use this data");
-	if (u == NULL)
+	if (u == NULL || pgu_is_overruled(s->v, u))
 		return false;
 	if ((u->phase == PGU_PREPARING || u->phase == PGU_UPGRADING) &&
 		pgu_data_of(s->v, u) == PGU_DATA_EARLIER)
