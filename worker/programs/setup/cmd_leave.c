@@ -399,7 +399,8 @@ static enum err_code leave_site(struct setup *s, struct entry *e, struct err *er
 	if (asks)
 		printf("End the replication between %s and %s? No data is deleted, but a new link "
 		       "needs a "
-		       "new base backup.",
+		       "new base backup. Afterwards NOTHING PREVENTS A PRIMARY AT BOTH SITES, also "
+		       "if one of them was lost and returns.",
 			s->node.scope, name);
 	if ((asks && confirm(err) != ERR_OK) ||
 		registry_change(&s->node, s->registry, DCS_PATIENCE_MS, remove_site, (void *)name,
