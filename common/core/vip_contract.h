@@ -10,6 +10,9 @@ enum vip_op {
 	VIP_ANNOUNCE, /* as VIP_ASK, and tell the subnet if this machine has the address */
 };
 
+/* The beginning of a failure that is not the fault of this machine's link. */
+#define VIP_IN_USE "the address is in use"
+
 /* The kernel counts the lifetime of an address in whole seconds, and removes the address late: by
  * up to 1 s, or by the step of its timer wheel, which is up to an eighth of the lifetime. */
 #define VIP_MARGIN_MS	    1200

@@ -39,6 +39,7 @@ struct route {
 	struct pool_server server; /* the last one that did */
 	char why_not[300];	   /* it is not usable */
 	char login_error[300];	   /* the server runs, and refuses the pooler's role */
+	bool is_locked_out;	   /* that refusal is not for a lack of free connections */
 	char avoided[LIMIT_NAME];  /* the replica that the read port leaves out for that reason */
 	char avoided_error[300];
 	bool has_only_old_function; /* `server` lacks the views of lookup.h */

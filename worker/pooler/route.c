@@ -394,7 +394,6 @@ static void on_checked(
 	struct pool *pool = arg;
 	struct route *r = &pool->route;
 	int64_t started_us = 0;
-	(void)c;
 	if (r->outdated) {
 		r->outdated = false;
 		check_in(pool, 0);
@@ -420,6 +419,7 @@ static void on_checked(
 		if (r->login_error[0] != '\0' && answered)
 			pool_wake(pool);
 		utf8_copy(r->login_error, sizeof(r->login_error), answered ? "" : text);
+		r->is_locked_out = !answered && !str_eq(c->sqlstate, "53300");
 	}
 	const char *held = good && answered ? why_clients_wait(pool, res, started_us) : NULL;
 	if (good && held == NULL && answered) {
@@ -493,7 +493,7 @@ void route_recheck(struct pool *pool)
 {
 	struct route *r = &pool->route;
 	if (!pool_wanted(pool)) {
-		r->known = r->usable = false;
+		r->known = r->usable = r->is_locked_out = false;
 		r->login_error[0] = r->avoided[0] = r->checked.member[0] = '\0';
 	}
 	begin_checking(pool, &r->checked);

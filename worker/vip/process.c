@@ -49,7 +49,10 @@ static void take_state(struct vip *v, const struct msg_vip *state)
 		event(v->g, EVENT_VIP_REMOVED, .setting = v->set.address);
 	if (v->lease.present != present)
 		stale_page(v->g);
-	vip_take_state(&v->lease, l->op, present, failed, clock_boot_ms());
+	/* An address that something else has configured here would stay on this machine, so a
+	 * change of leader would only take the primary away from its clients. */
+	bool link_works = l->op != VIP_SET && str_starts(state->failure, VIP_IN_USE);
+	vip_take_state(&v->lease, l->op, present, failed && !link_works, clock_boot_ms());
 	l->op = 0;
 	utf8_copy(l->interface, sizeof(l->interface), state->interface);
 	/* Only the next VIP_SET shows whether the address is still in use. */

@@ -45,6 +45,7 @@ static struct vip_facts facts_of(const struct vip *v, bool primary_runs)
 		.pooler_runs =
 			pool->process.pid != 0 && pool->inspected && pool->failure[0] == '\0',
 		.pooler_reaches_primary = pool->route.usable,
+		.pooler_is_refused = pool->route.is_locked_out,
 		.listener = listener_of(v),
 		.primary_runs = primary_runs,
 		.withdraws = v->shutting_down || settings_differ(v) };

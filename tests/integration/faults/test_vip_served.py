@@ -206,5 +206,42 @@ def test_a_kernel_that_refuses_the_address_is_a_fault_of_its_machine(machines):
     assert "could not add" in conditions(machines[0])["vip_fails", "node1"]
 
 
+def member_offer(m):
+    return json.loads(base64.b64decode(etcdctl(m, "get", f"/service/main/members/{m.name}")["kvs"][0]["value"])).get("vip")
+
+
+def test_a_leader_with_the_address_of_another_tool_stays_fit(machines):
+    """A leader steps down only if its member key says that it fails, and the address would not follow."""
+    m = machines[0]
+    m.ok("pgregent", "init", "--vip", VIP, "--no-start")
+    m.ok("ip", "address", "add", VIP + "/24", "dev", "eth0")
+    m.start("pgregent", CONFIG)
+    wait_cluster([m])
+    wait_until(lambda: "something other than pgregent" in conditions(m).get(("vip_fails", m.name), ""), BOUND, lambda: conditions(m), every=1)
+    assert wait_until(lambda: member_offer(m), BOUND, "an offer", every=1) == "ready"
+    m.ok("ip", "address", "delete", VIP + "/24", "dev", "eth0")
+    wait_holder(machines, m, bound=BOUND)
+
+
+def test_the_address_leaves_a_pooler_that_may_not_log_in(machines):
+    first, second, _ = machines
+    token = first.init_cluster("--vip", VIP, "--pooler")
+    wait_cluster([first])
+    first.ok("pgregentctl", "edit-config", "--force", "--set", "ttl=20", "--set", "retry_timeout=8")
+    second.join(token)
+    create_application(wait_cluster([first, second], bound=BOUND))
+    with Application(printed_string(first)) as app:
+        wait_holder(machines, first, bound=BOUND)
+        app.wait_commit(BOUND)
+        first.ok("sed", "-i", f"1i host all pgregent_pooler {first.address}/32 reject", first.sql("SHOW hba_file").strip())
+        first.sql("SELECT pg_reload_conf()")
+
+        def has_moved():
+            first.sql(f"SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'pgregent_pooler' AND client_addr = '{first.address}'")
+            return holders(machines) == [second]
+        wait_until(has_moved, BOUND, lambda: conditions(first), every=2)
+        app.wait_commit(BOUND)
+
+
 def neighbour():
     return subprocess.run(["ip", "neighbour", "show", VIP], capture_output=True, text=True, check=True).stdout

@@ -192,6 +192,27 @@ static void when_the_holder_gives_up(void **state)
 	}
 }
 
+static void the_primary_refuses_the_pooler(void **state)
+{
+	(void)state;
+	begin("b", true);
+	str_copy_or_empty(scene.members[1].role, sizeof(scene.members[1].role), "primary");
+	str_copy_or_empty(scene.members[1].state, sizeof(scene.members[1].state), "running");
+	run_for(10000);
+	scene.f.pooler_is_refused = true;
+	run_for(60000);
+	assert_int_equal(scene.released_ms, 35000);
+
+	/* Another member withdraws its offer first, in case the holder is refused too. */
+	scene.f.pooler_is_refused = false;
+	held_by_b(0);
+	run_for(1000);
+	assert_int_equal(scene.l.offer, VIP_OFFER_READY);
+	scene.f.pooler_is_refused = true;
+	run_for(6000);
+	assert_int_equal(scene.l.offer, VIP_OFFER_FAILS);
+}
+
 static void a_new_worker_finds_the_address(void **state)
 {
 	static const struct {
@@ -284,6 +305,7 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = { cmocka_unit_test(who_takes_the_key),
 		cmocka_unit_test(when_the_holder_gives_up),
+		cmocka_unit_test(the_primary_refuses_the_pooler),
 		cmocka_unit_test(a_new_worker_finds_the_address),
 		cmocka_unit_test(an_address_in_use_leaves_the_offer),
 		cmocka_unit_test(a_replica_keeps_its_promise_and_then_rests),

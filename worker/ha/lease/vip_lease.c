@@ -92,14 +92,18 @@ static bool pooler_serves(const struct vip_facts *f)
 {
 	const struct member *leader = cluster_leader_peek(f->c);
 	bool primary_runs = member_reports_leading(leader) && str_eq(leader->state, "running");
-	return !f->follows_pooler ||
-	       (f->pooler_runs && (f->pooler_reaches_primary || !primary_runs));
+	bool reaches_primary = f->pooler_reaches_primary && !f->pooler_is_refused;
+	return !f->follows_pooler || (f->pooler_runs && (reaches_primary || !primary_runs));
 }
 
 /* If the leader's machine is lost, no pooler reaches it, but the member keys show that only later.
- * So the clients keep waiting at this pooler until that leader's key must have expired. */
-static int64_t pooler_grace_ms(const struct vip_facts *f)
+ * So the clients keep waiting at this pooler until that leader's key must have expired.
+ * If the primary refuses all poolers, the others withdraw their offers long before the holder. So
+ * the address stays with the clients that are still connected. */
+static int64_t pooler_grace_ms(const struct vip_lease *l, const struct vip_facts *f)
 {
+	if (f->pooler_is_refused && !l->present)
+		return POOLER_GRACE_MS;
 	return POOLER_GRACE_MS + (f->pooler_runs ? f->set->ttl_ms : 0);
 }
 
@@ -114,7 +118,7 @@ static void observe_offer(struct turn *t)
 		l->pooler_failed_ms = t->now_ms;
 	bool link_fails = l->link_failed_ms != 0 && is_due(t, l->link_failed_ms + LINK_GRACE_MS);
 	bool pooler_fails =
-		l->pooler_failed_ms != 0 && is_due(t, l->pooler_failed_ms + pooler_grace_ms(f));
+		l->pooler_failed_ms != 0 && is_due(t, l->pooler_failed_ms + pooler_grace_ms(l, f));
 	if (link_fails || pooler_fails || f->listener == VIP_LISTENS_ELSEWHERE)
 		l->offer = VIP_OFFER_FAILS;
 	else if (f->withdraws || f->listener != VIP_LISTENS || !l->inspected)

@@ -39,10 +39,11 @@ struct vip_facts {
 	int64_t failsafe_promise_ms; /* the end of this member's failsafe acknowledgement, or 0 */
 	bool follows_pooler;
 	bool pooler_runs, pooler_reaches_primary; /* of the write port */
-	enum vip_listener listener;		  /* the server behind the address */
-	bool primary_runs;			  /* on this machine */
-	bool withdraws;				  /* the agent stops, or the section has changed */
-	bool takes_order;			  /* pgregent-vip runs, and has no open order */
+	bool pooler_is_refused;	    /* the primary runs, and does not let this pooler log in */
+	enum vip_listener listener; /* the server behind the address */
+	bool primary_runs;	    /* on this machine */
+	bool withdraws;		    /* the agent stops, or the section has changed */
+	bool takes_order;	    /* pgregent-vip runs, and has no open order */
 };
 
 /* A new worker begins with zeros and a random holder_id. */

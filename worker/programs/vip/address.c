@@ -7,6 +7,7 @@
 #include <sys/socket.h>
 
 #include "common/core/fd.h"
+#include "common/core/vip_contract.h"
 #include "worker/programs/vip/vip_program.h"
 
 #define REPLY_BYTES 32768
@@ -127,8 +128,8 @@ enum err_code address_find(
 			text);
 	if (s.foreign)
 		return err_set(err, ERR_CONFLICT, 0,
-			"the address is in use: something other than pgregent has configured %s on "
-			"%s",
+			VIP_IN_USE ": something other than pgregent has configured %s on "
+				   "%s",
 			text, a->link_name);
 	return ERR_OK;
 }
