@@ -24,6 +24,29 @@ static void detect_superseded(struct explain *ex, enum site_standing standing)
 		.previous = ex->g->welcome.scope, .reason = buf_str(&reason));
 }
 
+/* edit-config can make a site a standby cluster in maintenance mode, which keeps its primary
+ * running. The order of the promotions does not show that. */
+static void detect_undemoted(struct explain *ex)
+{
+	const struct other_site *other = &ex->server->site.other;
+	const struct settings *set = &ex->g->set;
+	bool here = set->standby_cluster && set->pause && ex->server->pg.role == PG_ROLE_PRIMARY &&
+		    other->order.primary;
+	bool there = !set->standby_cluster && other->responds && other->paused &&
+		     other->role == SITE_ROLE_PRIMARY && other->order.known &&
+		     !other->order.primary;
+	const char *undemoted = here ? ex->g->welcome.scope : other->name;
+	AUTO(buf) reason = BUF_INIT(FIELD_TEXT_BYTES);
+	if (!here && !there)
+		return;
+	buf_addf(&reason,
+		"maintenance mode keeps the primary of the standby site %s running, and resuming "
+		"discards its new commits",
+		undemoted);
+	condition_holds(&ex->conditions, CONDITION_TWO_PRIMARY_SITES, .member = other->name,
+		.previous = undemoted, .reason = buf_str(&reason));
+}
+
 void detect_site_order(struct explain *ex)
 {
 	const struct other_site *other = &ex->server->site.other;
@@ -31,6 +54,8 @@ void detect_site_order(struct explain *ex)
 	AUTO(buf) reason = BUF_INIT(FIELD_TEXT_BYTES);
 	if (standing != SITE_LATER)
 		ex->site_contact_before_s = other->contact_s;
+	if (standing == SITE_ALONE)
+		detect_undemoted(ex);
 	if (standing == SITE_EARLIER || standing == SITE_TIED)
 		detect_superseded(ex, standing);
 	/* The last report of a lost site, from before this site's promotion, shows a primary too.

@@ -220,6 +220,13 @@ def test_a_site_in_maintenance_mode_is_not_demoted(work):
         assert done.returncode == 1 and "Run pgregentctl resume first" in done.stderr, done
         assert "standby_cluster" not in first.ok("pgregentctl", "show-config")
 
+        # edit-config does not refuse, so both sites report the primary that keeps running.
+        first.ok("pgregentctl", "edit-config", "--force", "-s", f"standby_cluster.host={second.address}")
+        second.ok("pgregentctl", "edit-config", "--force", "-s", "standby_cluster=null")
+        for m in (first, second):
+            wait_condition(m, "two_primary_sites")
+            assert "the standby site main running" in status(m)
+
 
 def test_both_sites_are_promoted_during_a_cut(work):
     with machines_on_bridge(work, 2) as (first, second):

@@ -30,11 +30,11 @@ def commit(primary, n, site):
         wait_until(lambda: rows(m) == rows(primary), 120, lambda: text(m), every=0.5)
 
 
-def two_sites(first, site, *options):
-    token = first.init_cluster(*options)
+def two_sites(first, site, *options, programs=()):
+    token = first.init_cluster(*options, *programs)
     create_application(wait_cluster([first]))
     first.ok("pgregentctl", "edit-config", "--force", "-s", "ttl=30", "-s", "retry_timeout=10")
-    own_token = site[0].init_cluster("--standby-of", token)
+    own_token = site[0].init_cluster("--standby-of", token, *programs)
     for m in site[1:]:
         m.join(own_token)
     commit(first, 1, site)
@@ -111,10 +111,33 @@ def test_after_a_major_upgrade(work):
 
         # The version is still known after the promotion.
         first.ok("pgregentctl", "pg-upgrade", "--finish", "--force")
-        wait_until(lambda: first.run("pgregentctl", "demote-cluster", "--force").returncode == 0, 90, lambda: text(first), every=2)
-        leader.ok("pgregentctl", "promote-cluster", "--force")
+        exchange(first, leader)
         leader.ok("pgregentctl", "reinit", "site2", replica.name, "--force", "--wait")
         commit(leader, 5, [first, replica])
+
+
+def exchange(old, new):
+    wait_until(lambda: old.run("pgregentctl", "demote-cluster", "--force").returncode == 0, 90, lambda: text(old), every=2)
+    new.ok("pgregentctl", "promote-cluster", "--force")
+
+
+def test_a_site_archives_again_after_it_was_built_with_another_version(work):
+    old_bin = ("--bin-dir", programs_of(13))
+    os.mkdir(work + "/repository")
+    give_to_pg_user(work + "/repository")
+    with machines_on_bridge(work, 2) as (first, second):
+        two_sites(first, [second], "--backup", work + "/repository", programs=old_bin)
+        wait_until(lambda: "Recoverable from" in first.run("pgregentctl", "backup", "list").stdout, 180, "the first backup", every=1)
+        exchange(first, second)
+        commit(second, 2, [first])
+        second.ok("pgregentctl", "pg-upgrade", "--to", "15", "--bin-dir", programs_of(15), "--keep", "none", "--force")
+        second.ok("pgregentctl", "pg-upgrade", "--finish", "--force")
+        wait_status(first, "it runs PostgreSQL 15")
+        first.ok("pgregentctl", "reinit", "main", "--from-remote", "--force")
+        commit(second, 3, [first])
+        exchange(second, first)
+        commit(first, 4, [second])
+        wait_until(lambda: first.run("pgregentctl", "backup", "now").returncode == 0, 90, lambda: text(first), every=2)
 
 
 def test_a_site_is_lost_before_its_major_upgrade_is_finished(work):

@@ -49,6 +49,8 @@ static void check_upgraded(const struct job *j, const struct repo *r)
 {
 	const char *own = request_text(j, "system_id");
 	struct repo old;
+	if (r->system_id[0] != '\0' && str_eq(r->system_id, request_text(j, "former_system_id")))
+		return;
 	if ((str_eq(own, j->u.new_system_id) || str_eq(own, j->u.old_system_id)) &&
 		(str_eq(r->system_id, j->u.new_system_id) ||
 			repo_open(j, "own", j->u.old_system_id, 0, &old)))

@@ -52,6 +52,12 @@ void backup_repository_describe(const struct server *srv, json_t *request)
 	if (known != NULL)
 		json_object_set_new(request, "remembered",
 			json_pack("{s:s,s:s}", "place", known->place, "backup", known->backup));
+	/* A site gets another system identifier when it is built again after a major upgrade. */
+	const struct cluster *c = srv->store->c;
+	if (known == NULL && c != NULL && json_path(srv->g->tree, "raft.site") != NULL &&
+		str_eq(c->repository.place, place))
+		json_object_set_new(
+			request, "former_system_id", json_string(c->repository.system_id));
 }
 
 static void on_written(const struct dcs_event *e, void *arg)
