@@ -142,7 +142,8 @@ static bool commits_wait(void)
 {
 #ifdef SYNC_STANDBY_DEFINED
 	/* In the older minor versions, which can also load this build, that byte is a bool. */
-	bool is_older = atoi(GetConfigOption("server_version_num", false, false)) < PG_VERSION_NUM;
+	const char *version = GetConfigOption("server_version_num", false, false);
+	bool is_older = strtol(version, NULL, 10) < PG_VERSION_NUM;
 	return WalSndCtl->sync_standbys_status & (is_older ? 0xFF : SYNC_STANDBY_DEFINED);
 #else
 	return WalSndCtl->sync_standbys_defined;
