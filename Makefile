@@ -65,7 +65,7 @@ ZOOKEEPER     ?= $(HAS_ZOOKEEPER)
 ZK_ABSENT     := common/dcs/zookeeper/absent.c
 LEFT_OUT      := $(if $(filter 1,$(ZOOKEEPER)),$(ZK_ABSENT),$(filter-out $(ZK_ABSENT),$(wildcard common/dcs/zookeeper/*.c common/ext/zk*.c)))
 
-below = $(sort $(wildcard $(1)/$(2) $(1)/*/$(2) $(1)/*/*/$(2)))
+below = $(sort $(wildcard $(1)/$(2) $(1)/*/$(2) $(1)/*/*/$(2) $(1)/*/*/*/$(2)))
 src   = $(filter-out %/main.c $(LEFT_OUT),$(call below,$(1),*.c))
 obj   = $(patsubst %.c,$(B)/%.o,$(1))
 comma := ,

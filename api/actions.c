@@ -7,7 +7,7 @@
 #include "api/access.h"
 #include "api/api.h"
 #include "api/validate_body.h"
-#include "common/core/api_contract.h"
+#include "common/core/ipc/api_contract.h"
 #include "common/core/clock.h"
 #include "common/core/log.h"
 #include "common/ext/json.h"

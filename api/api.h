@@ -12,7 +12,7 @@
 #include "api/settings_rest.h"
 #include "api/stream.h"
 #include "api/view_pages.h"
-#include "common/core/ipc.h"
+#include "common/core/ipc/ipc.h"
 #include "common/core/loop.h"
 
 #define API_PENDING 64 /* commands that wait for the worker at a time */

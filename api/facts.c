@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "api/api.h"
-#include "common/core/api_contract.h"
+#include "common/core/ipc/api_contract.h"
 #include "common/core/clock.h"
 #include "common/core/log.h"
 #include "common/ext/json.h"

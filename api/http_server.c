@@ -15,7 +15,7 @@
 #include "api/api.h"
 #include "api/tls.h"
 #include "api/tls_session.h"
-#include "common/core/api_contract.h"
+#include "common/core/ipc/api_contract.h"
 #include "common/core/clock.h"
 #include "common/core/invariant.h"
 #include "common/core/log.h"

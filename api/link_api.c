@@ -10,9 +10,9 @@
 
 #include "api/api.h"
 #include "api/login_routes.h"
-#include "common/core/api_contract.h"
-#include "common/core/bigtail.h"
-#include "common/config/logging.h"
+#include "common/core/ipc/api_contract.h"
+#include "common/core/ipc/bigtail.h"
+#include "common/config/sections/logging.h"
 #include "common/core/log.h"
 #include "common/core/str.h"
 

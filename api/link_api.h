@@ -1,7 +1,7 @@
 /* The sockets of api: supervisor, worker. See link_api.c; link_ask and link_report stand in api.h.
  */
 #pragma once
-#include "common/core/supervised.h"
+#include "common/core/ipc/supervised.h"
 
 struct api;
 

@@ -4,7 +4,7 @@
 #include <jansson.h>
 
 #include "common/core/buf.h"
-#include "common/core/shm_layout.h"
+#include "common/core/ipc/shm_layout.h"
 
 enum metrics_process {
 	METRICS_WORKER,

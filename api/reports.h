@@ -3,7 +3,7 @@
  */
 #pragma once
 #include "api/http_server.h"
-#include "common/core/ipc.h"
+#include "common/core/ipc/ipc.h"
 
 enum report_kind { REPORT_STATUS, REPORT_MEMBER, REPORT_EVENTS, REPORT_COUNT };
 

@@ -4,9 +4,9 @@
 #include <stddef.h>
 
 #include "api/health.h"
-#include "common/core/api_contract.h"
+#include "common/core/ipc/api_contract.h"
 #include "common/core/err.h"
-#include "common/core/ipc_msgs.h"
+#include "common/core/ipc/ipc_msgs.h"
 
 enum route_kind {
 	ROUTE_HEALTH = 0, /* evaluated on the whole path */

@@ -7,7 +7,7 @@
 #include "api/login_routes.h"
 #include "api/metrics.h"
 #include "api/static_files.h"
-#include "common/config/change.h"
+#include "common/config/validate/change.h"
 #include "common/core/clock.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"

@@ -5,7 +5,7 @@
 #include <gnutls/gnutls.h>
 
 #include "api/settings_rest.h"
-#include "common/config/ciphers.h"
+#include "common/config/sections/ciphers.h"
 #include "common/core/buf.h"
 
 #define TLS_FINGERPRINT_TEXT 65

@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "api/snapshot.h"
-#include "common/core/ipc_msgs.h"
+#include "common/core/ipc/ipc_msgs.h"
 #include "common/core/log.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"

@@ -7,9 +7,9 @@
 
 #include "api/health.h"
 #include "common/core/buf.h"
-#include "common/core/ipc_msgs.h"
-#include "common/core/shm.h"
-#include "common/core/shm_layout.h"
+#include "common/core/ipc/ipc_msgs.h"
+#include "common/core/ipc/shm.h"
+#include "common/core/ipc/shm_layout.h"
 
 /* Owned by the process struct of main.c. */
 struct view {

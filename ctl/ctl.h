@@ -6,7 +6,7 @@
 #include <stdio.h>
 #include <jansson.h>
 
-#include "common/config/local.h"
+#include "common/config/load/local.h"
 #include "common/core/err.h"
 #include "common/core/limits.h"
 #include "common/core/loop.h"
@@ -15,7 +15,7 @@
 #include "common/model/operations.h"
 #include "common/status/reply_code.h"
 #include "ctl/args.h"
-#include "ctl/table.h"
+#include "ctl/terminal/table.h"
 
 struct ctl {
 	const char *prog;
@@ -141,7 +141,7 @@ json_t *agent_configuration(const struct ctl *c);
 /* Login, certificate and CA of an agent's configuration into our own where that has none. */
 void access_fill(json_t *own, const json_t *agent);
 
-/* cmd_pause.c: PATCH /config at the first member that answers, the leader first. */
+/* ctl/commands/pause.c: PATCH /config at the first member that answers, the leader first. */
 void config_patch(struct ctl *c, const struct view *v, const json_t *body, struct answer *out);
 
 /* prompt.c */

@@ -5,7 +5,7 @@
 #include "common/status/catalogue.h"
 #include "ctl/backup/backup.h"
 #include "ctl/groups.h"
-#include "ctl/interrupt.h"
+#include "ctl/terminal/interrupt.h"
 
 #define PATIENCE_MS 120000 /* without any change, while no member reports work */
 #define POLL_MIN_MS 100

@@ -3,7 +3,7 @@
 
 #include <stdlib.h>
 
-#include "common/config/citus.h"
+#include "common/config/sections/citus.h"
 #include "common/core/str.h"
 
 int groups_chosen(const struct ctl *c)

@@ -3,7 +3,7 @@
 #pragma once
 #include <stdint.h>
 
-#include "common/core/ipc_msgs.h"
+#include "common/core/ipc/ipc_msgs.h"
 #include "common/core/killtree.h"
 #include "common/core/limits.h"
 

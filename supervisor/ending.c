@@ -2,7 +2,7 @@
 #include "supervisor/ending.h"
 
 #include "common/core/log.h"
-#include "common/core/supervisor_contract.h"
+#include "common/core/ipc/supervisor_contract.h"
 #include "supervisor/sup.h"
 
 #define WORKER_MS   30000 /* without progress: no stop ordered, no job running, nothing said */

@@ -4,7 +4,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "common/core/ipc.h"
+#include "common/core/ipc/ipc.h"
 
 struct sup;
 /* SIGTERM, SIGINT, SIGQUIT: a second one changes nothing. */

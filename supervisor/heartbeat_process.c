@@ -5,7 +5,7 @@
 #include <unistd.h>
 
 #include "common/core/clock.h"
-#include "common/core/heartbeat_contract.h"
+#include "common/core/ipc/heartbeat_contract.h"
 #include "common/core/log.h"
 #include "supervisor/spawn.h"
 #include "supervisor/sup.h"

@@ -5,7 +5,7 @@
 #include <sys/types.h>
 
 #include "common/core/err.h"
-#include "common/core/ipc.h"
+#include "common/core/ipc/ipc.h"
 #include "supervisor/silence.h"
 
 struct sup;

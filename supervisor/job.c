@@ -13,7 +13,7 @@
 #include "common/core/log.h"
 #include "common/core/str.h"
 #include "common/core/killtree.h"
-#include "common/core/supervisor_contract.h"
+#include "common/core/ipc/supervisor_contract.h"
 #include "supervisor/ending.h"
 #include "supervisor/spawn.h"
 #include "supervisor/sup.h"

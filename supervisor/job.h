@@ -6,8 +6,8 @@
 #include <stdint.h>
 #include <sys/types.h>
 
-#include "common/core/ipc.h"
-#include "common/core/supervisor_contract.h"
+#include "common/core/ipc/ipc.h"
+#include "common/core/ipc/supervisor_contract.h"
 #include "supervisor/background.h"
 #include "supervisor/helpers.h"
 

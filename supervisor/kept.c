@@ -6,8 +6,8 @@
 #include <sys/wait.h>
 
 #include "common/core/log.h"
-#include "common/core/store_exit.h"
-#include "common/core/supervisor_contract.h"
+#include "common/core/ipc/store_exit.h"
+#include "common/core/ipc/supervisor_contract.h"
 #include "supervisor/ending.h"
 #include "supervisor/spawn.h"
 #include "supervisor/sup.h"

@@ -4,7 +4,7 @@
 #include <stdbool.h>
 
 #include "common/core/err.h"
-#include "common/core/ipc_msgs.h"
+#include "common/core/ipc/ipc_msgs.h"
 #include "common/core/limits.h"
 #include "supervisor/privs.h"
 

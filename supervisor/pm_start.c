@@ -14,7 +14,7 @@
 #include "common/core/buf.h"
 #include "common/core/log.h"
 #include "common/core/str.h"
-#include "common/core/supervisor_contract.h"
+#include "common/core/ipc/supervisor_contract.h"
 #include "supervisor/adopt.h"
 #include "supervisor/fence/lifeline.h"
 #include "supervisor/spawn.h"

@@ -12,7 +12,7 @@
 
 #include "common/core/fd.h"
 #include "common/core/log.h"
-#include "common/core/supervisor_contract.h"
+#include "common/core/ipc/supervisor_contract.h"
 #include "supervisor/spawn.h"
 #include "supervisor/sup.h"
 

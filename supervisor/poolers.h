@@ -6,8 +6,8 @@
 #include <stdint.h>
 #include <sys/types.h>
 
-#include "common/core/ipc.h"
-#include "common/core/pooler_contract.h"
+#include "common/core/ipc/ipc.h"
+#include "common/core/ipc/pooler_contract.h"
 #include "supervisor/helpers.h"
 
 struct sup;

@@ -10,7 +10,7 @@
 
 #include "common/core/buf.h"
 #include "common/core/log.h"
-#include "common/core/supervisor_contract.h"
+#include "common/core/ipc/supervisor_contract.h"
 #include "supervisor/fence/lifeline.h"
 #include "supervisor/pm_start.h"
 #include "supervisor/sup.h"

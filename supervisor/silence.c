@@ -4,7 +4,7 @@
 
 #include <sys/timerfd.h>
 
-#include "common/core/alive.h"
+#include "common/core/ipc/alive.h"
 #include "common/core/fd.h"
 
 static bool timer_runs(const struct silence *q)

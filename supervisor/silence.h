@@ -1,4 +1,4 @@
-/* Whether a helper lives: the supervisor's side of common/core/alive.h. */
+/* Whether a helper lives: the supervisor's side of common/core/ipc/alive.h. */
 #pragma once
 #include <stdbool.h>
 #include <stdint.h>

@@ -5,10 +5,10 @@
 #include <stdint.h>
 #include <sys/types.h>
 
-#include "common/core/ipc.h"
+#include "common/core/ipc/ipc.h"
 #include "common/core/limits.h"
-#include "common/core/shm.h"
-#include "common/core/shm_layout.h"
+#include "common/core/ipc/shm.h"
+#include "common/core/ipc/shm_layout.h"
 #include "supervisor/helpers.h"
 #include "supervisor/deadlink.h"
 #include "supervisor/fence/guard.h"

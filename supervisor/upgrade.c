@@ -10,7 +10,7 @@
 
 #include "common/core/log.h"
 #include "common/core/str.h"
-#include "common/core/supervisor_contract.h"
+#include "common/core/ipc/supervisor_contract.h"
 #include "supervisor/sup.h"
 
 #define CHECK_MS 5000 /* for the new program to say that it starts, and to come up */

@@ -4,8 +4,8 @@
 #include <stdbool.h>
 #include <sys/types.h>
 
-#include "common/core/ipc.h"
-#include "common/core/supervisor_contract.h"
+#include "common/core/ipc/ipc.h"
+#include "common/core/ipc/supervisor_contract.h"
 
 struct sup;
 struct job;

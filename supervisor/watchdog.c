@@ -14,7 +14,7 @@
 #include <unistd.h>
 
 #include "common/core/buf.h"
-#include "common/core/ipc.h"
+#include "common/core/ipc/ipc.h"
 #include "common/core/log.h"
 #include "common/core/str.h"
 #include "supervisor/fence/guard.h"

@@ -8,7 +8,7 @@
 #include <sys/types.h>
 
 #include "common/core/err.h"
-#include "common/core/ipc_msgs.h"
+#include "common/core/ipc/ipc_msgs.h"
 
 enum watchdog_mode { WATCHDOG_OFF = 0, WATCHDOG_AUTOMATIC = 1, WATCHDOG_REQUIRED = 2 };
 enum watchdog_driver {

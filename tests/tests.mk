@@ -32,7 +32,7 @@ $(IT_PRELOAD_SO): $(B)/%.so: %.c
 	@mkdir -p $(@D) && $(CC) $(CPPFLAGS) -O2 -shared -fPIC -o $@ $<
 
 SIM_BIN := $(B)/tests/sim/sim
-$(SIM_BIN): $(call obj,$(wildcard tests/sim/*.c) common/dcs/versions.c worker/programs/heartbeat/exchange.c) $(HA_A) $(FENCE_A) $(MODEL_A) $(CORE_A)
+$(SIM_BIN): $(call obj,$(wildcard tests/sim/*/*.c) common/dcs/versions.c worker/programs/heartbeat/exchange.c) $(HA_A) $(FENCE_A) $(MODEL_A) $(CORE_A)
 	$(call link,$^,-lm)
 
 ## Tests in tiers; each ends with "N passed, N failed, N skipped"
@@ -296,7 +296,7 @@ el9-test: deps-install ## a build with Enterprise Linux 9's compiler and librari
 	@K="$(K)" tests/rpm/el9.sh
 # Parses all sources of the programs with $(CC), and writes no file. The server module is left out: it needs PostgreSQL's headers and flags.
 syntax:
-	@printf '%s\n' $(filter-out $(LEFT_OUT) worker/programs/module/%,$(foreach d,api common ctl supervisor worker,$(call below,$(d),*.c) $(wildcard $(d)/*/*/*/*.c))) | \
+	@printf '%s\n' $(filter-out $(LEFT_OUT) worker/programs/module/%,$(foreach d,api common ctl supervisor worker,$(call below,$(d),*.c))) | \
 		xargs -n 50 $(CC) $(CPPFLAGS) $(filter-out -MMD -MP,$(CFLAGS)) -fsyntax-only
 .PHONY: rpm-test el9-test syntax
 

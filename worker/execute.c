@@ -10,7 +10,7 @@
 #include "common/core/utf8.h"
 #include "common/dcs/decode.h"
 #include "common/ext/json.h"
-#include "worker/postgres/operations/control.h"
+#include "worker/postgres/operations/lifecycle/control.h"
 #include "worker/server/backup/backup.h"
 #include "worker/server/errand.h"
 #include "worker/server/keys.h"

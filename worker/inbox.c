@@ -3,7 +3,7 @@
 #include <unistd.h>
 
 #include "common/core/log.h"
-#include "common/core/supervisor_contract.h"
+#include "common/core/ipc/supervisor_contract.h"
 #include "worker/requests/parts.h"
 #include "worker/server/backup/backup.h"
 #include "worker/server/observe.h"

@@ -11,7 +11,7 @@
 #include <sys/signalfd.h>
 #include <unistd.h>
 
-#include "common/config/env.h"
+#include "common/config/load/env.h"
 #include "common/core/log.h"
 #include "common/core/signals.h"
 #include "common/core/str.h"

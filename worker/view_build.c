@@ -4,7 +4,7 @@
 
 #include "common/core/clock.h"
 #include "common/core/str.h"
-#include "common/core/supervisor_contract.h"
+#include "common/core/ipc/supervisor_contract.h"
 #include "worker/server/backup/backup.h"
 #include "worker/server/cluster_ops/pg_upgrade.h"
 #include "worker/server/health/collation.h"

@@ -4,9 +4,9 @@
 #include <arpa/inet.h>
 #include <string.h>
 
-#include "common/config/local.h"
-#include "common/config/pooler.h"
-#include "common/config/vip.h"
+#include "common/config/load/local.h"
+#include "common/config/sections/pooler.h"
+#include "common/config/sections/vip.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
 

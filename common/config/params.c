@@ -9,8 +9,8 @@
 #include <string.h>
 #include <strings.h>
 
-#include "common/config/local.h"
-#include "common/config/near.h"
+#include "common/config/load/local.h"
+#include "common/config/validate/near.h"
 #include "common/config/value.h"
 #include "common/core/str.h"
 

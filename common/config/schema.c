@@ -3,9 +3,9 @@
 
 #include <string.h>
 
-#include "common/config/backup.h"
-#include "common/config/checks.h"
-#include "common/config/pooler.h"
+#include "common/config/sections/backup.h"
+#include "common/config/validate/checks.h"
+#include "common/config/sections/pooler.h"
 #include "common/config/quantity.h"
 #include "common/config/value.h"
 #include "common/core/str.h"

@@ -5,7 +5,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "common/core/supervisor_contract.h"
+#include "common/core/ipc/supervisor_contract.h"
 #include "common/model/cluster.h"
 #include "common/model/disk_space.h"
 #include "common/model/ha_repair.h"

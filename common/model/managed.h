@@ -7,7 +7,7 @@
  * does not serve the user's certificate. "quorum" is the default of synchronous_node_count in
  * quorum mode. pgregent-store writes it. */
 #define RAFT_PARTNERS_FILE "partners.json"
-/* In raft.data_dir: the settings of pgregent set; see common/config/shared.h. */
+/* In raft.data_dir: the settings of pgregent set; see common/config/load/shared.h. */
 #define SHARED_FILE "shared.json"
 /* In raft.data_dir: this node's copy of worker/programs/etcd/managed/registry.h. */
 #define REGISTRY_FILE "registry.json"

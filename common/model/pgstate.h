@@ -4,7 +4,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "common/core/ipc_msgs.h"
+#include "common/core/ipc/ipc_msgs.h"
 #include "common/core/limits.h"
 
 /* Roles and states have Patroni's words; pg_role_word/pg_state_word give them. */

@@ -3,7 +3,7 @@
 #pragma once
 #include <jansson.h>
 
-#include "common/core/api_contract.h"
+#include "common/core/ipc/api_contract.h"
 #include "common/core/buf.h"
 #include "common/model/operations.h"
 

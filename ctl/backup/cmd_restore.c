@@ -13,7 +13,7 @@
 #include "ctl/backup/backup.h"
 #include "ctl/backup/target.h"
 #include "ctl/follow.h"
-#include "ctl/interrupt.h"
+#include "ctl/terminal/interrupt.h"
 #include "ctl/operations.h"
 
 #define MEMBER_KEYS_MS 40000

@@ -4,10 +4,10 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "common/config/citus.h"
-#include "common/config/dynamic.h"
+#include "common/config/sections/citus.h"
+#include "common/config/load/dynamic.h"
 #include "common/core/clock.h"
-#include "common/config/managed.h"
+#include "common/config/load/managed.h"
 #include "common/core/str.h"
 #include "common/model/managed.h"
 #include "common/dcs/etcd/embedded/embedded.h"

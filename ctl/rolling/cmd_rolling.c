@@ -12,7 +12,7 @@
 #include "ctl/explain/gather.h"
 #include "ctl/explain/text.h"
 #include "ctl/groups.h"
-#include "ctl/interrupt.h"
+#include "ctl/terminal/interrupt.h"
 #include "ctl/operations.h"
 #include "ctl/rolling/run.h"
 #include "ctl/rolling/survey.h"

@@ -10,7 +10,7 @@
 #include "common/status/server_version.h"
 #include "ctl/explain/bar.h"
 #include "ctl/explain/refusal.h"
-#include "ctl/interrupt.h"
+#include "ctl/terminal/interrupt.h"
 #include "ctl/rolling/survey.h"
 
 #define POLL_MS	   250

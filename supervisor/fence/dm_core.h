@@ -5,7 +5,7 @@
 #include <stdint.h>
 #include <sys/types.h>
 
-#include "common/core/ipc.h"
+#include "common/core/ipc/ipc.h"
 #include "supervisor/fence/fence.h"
 #include "supervisor/fence/guard.h"
 

@@ -17,7 +17,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "common/core/ipc_msgs.h"
+#include "common/core/ipc/ipc_msgs.h"
 #include "supervisor/fence/guard_state.h"
 
 enum guard_event_kind {

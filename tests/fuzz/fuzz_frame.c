@@ -1,5 +1,5 @@
 /* One IPC frame (ipc_check), from every role to every other. */
-#include "common/core/ipc.h"
+#include "common/core/ipc/ipc.h"
 #include "tests/fuzz/lib/fuzz.h"
 
 static void check_frame(const char *frame, size_t size, enum ipc_role from, enum ipc_role to)

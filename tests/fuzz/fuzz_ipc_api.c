@@ -10,7 +10,7 @@
 #include "api/link_api.h"
 #include "api/snapshot.h"
 #include "api/validate_body.h"
-#include "common/config/logging.h"
+#include "common/config/sections/logging.h"
 #include "common/config/value.h"
 #include "tests/fuzz/lib/conversation.h"
 

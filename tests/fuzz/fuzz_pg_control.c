@@ -1,6 +1,6 @@
 /* The file global/pg_control, and the output of pg_controldata. */
 #include "tests/fuzz/lib/fuzz.h"
-#include "worker/postgres/operations/controldata.h"
+#include "worker/postgres/operations/wal/controldata.h"
 #include "worker/programs/files/pgcontrol.h"
 
 #define CONTROL_MIN_BYTES 292 /* the shortest layout, with its CRC */

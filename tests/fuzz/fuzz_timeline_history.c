@@ -3,7 +3,7 @@
 #include "common/core/str.h"
 #include "common/model/history.h"
 #include "tests/fuzz/lib/fuzz.h"
-#include "worker/postgres/operations/branch.h"
+#include "worker/postgres/operations/rewind/branch.h"
 
 #define ROWS_MAX 16
 

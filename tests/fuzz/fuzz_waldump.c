@@ -3,7 +3,7 @@
 
 #include "common/core/buf.h"
 #include "tests/fuzz/lib/fuzz.h"
-#include "worker/postgres/operations/waldump.h"
+#include "worker/postgres/operations/rewind/waldump.h"
 
 void fuzz_one(const char *bytes, size_t size, const char *text)
 {

@@ -5,7 +5,7 @@ cd "$(dirname "$0")/../.." || exit 1
 . tests/run/totals.sh
 bad=0
 base="common/core/ common/ext/ common/model/"
-pure="common/model/ common/core/str.h common/core/utf8.h common/core/limits.h common/core/invariant.h common/core/vip_contract.h"
+pure="common/model/ common/core/str.h common/core/utf8.h common/core/limits.h common/core/invariant.h common/core/ipc/vip_contract.h"
 # The subjects of the HA rules. Each may include only those before it.
 subjects="base|citus|slots|sync|failsafe|cluster_ops|eligibility|switchover|space|bootstrap|repair|replica|outage|leader|election|requests|postgres|stop|lease"
 allowed() { # file -> regular expressions, separated by spaces, for the start of what it may include
@@ -113,7 +113,7 @@ code_lines() { # files
 }
 trusted_files() { # build directory
 	readelf -sW "$1/pgregent-deadman" | awk '$4 == "FILE" {print $8}' | while read -r unit; do
-		for d in "$1/supervisor/fence/${unit%.c}.d" "$1/common/core/${unit%.c}.d"; do
+		for d in "$1/supervisor/fence/${unit%.c}.d" "$1"/common/core{,/ipc}/"${unit%.c}.d"; do
 			[ -e "$d" ] && tr ' ' '\n' <"$d" | grep -E '^(supervisor|common)/.*\.[ch]$'
 		done
 	done | sort -u
@@ -147,7 +147,7 @@ for b in build/release build/san; do
 	check_calls "$run|$resolve|connect" $b/pgregent-api
 	# The worker's program also serves --validate-config and --generate-config, which end by themselves.
 	mapfile -t objects < <(find $b/worker $b/common -name '*.o' 2>/dev/null |
-		grep -vE '/worker/programs/|/core/child\.o$|/config/(program|checks_net)\.o$|/worker/(oneshot/)?generate(_mode)?\.o$')
+		grep -vE '/worker/programs/|/core/child\.o$|/config/validate/(program|checks_net)\.o$|/worker/(oneshot/)?generate(_mode)?\.o$')
 	check_calls "$run|$resolve|child_(start|run)" "${objects[@]}"
 done
 # Outside of the supervisor, each of these jobs is done in one place.
@@ -161,12 +161,12 @@ only_in() { # what to use instead, regex of calls, regex of the files that may h
 only_in common/core/child.h '(posix_spawnp?|f?exec[vl][pe]*)\(' 'core/child\.c|setup/(main|service)\.c|etcd/node\.c'
 only_in common/core/wait.h '(nanosleep|u?sleep)\(|poll\(NULL' 'core/(wait|loop|killtree|last_fence)\.c'
 # The exceptions are event loops, or look at a descriptor without waiting.
-only_in common/core/wait.h '(p?poll|p?select)\(' 'core/(wait|loop|supervised|ipc_helpers)\.c|files/logwriter\.c|base/link\.c|health/address_check\.c'
+only_in common/core/wait.h '(p?poll|p?select)\(' 'core/(wait|loop|ipc/supervised|ipc/ipc_helpers)\.c|files/logwriter\.c|base/link\.c|health/address_check\.c'
 only_in common/core/child.h '(system|popen)\(' '^$'
 only_in common/ext/sql.h 'PQ(connect(db|Start)\w*|sendQuery\w*|exec\w*)\(' 'ext/sql\.c|postgres/client/connection\.c'
 only_in worker/programs/etcd/x509.h 'gnutls_x509_crt_(privkey_)?sign2?\(' 'etcd/x509\.c'
 # A container's self-signed certificate is made by the worker, which does not link GnuTLS.
-only_in worker/programs/etcd/x509.h 'openssl"' 'config/container_tls\.c'
+only_in worker/programs/etcd/x509.h 'openssl"' 'container/container_tls\.c'
 # The exceptions create a file in its place: a test, a signal file, or a part of a new directory.
 only_in common/core/file.h 'mko?stemp\(|O_EXCL' 'core/file\.c|files/(fs|ops)\.c|pg_upgrade/unpack\.c|step/data_dir\.c'
 tests/lint/ha_memory_owners.py

@@ -61,7 +61,7 @@ vip: a replica does not keep its promise (S30) | worker/ha/lease/vip_lease.c | i
 vip: a fenced leader keeps the address (S30) | worker/ha/lease/vip_lease.c | f->withdraws || f->arming->expired | f->withdraws
 vip: a new worker keeps the address of a fenced leader (S30) | worker/ha/lease/vip_lease.c | if (l->inherited && short_ms != 0 && | if (false &&
 vip: a new worker keeps the address of another holder (S30) | worker/ha/lease/vip_lease.c | l->gone_ms = max64(l->gone_ms, t->now_ms + key->lease_ms); | l->inherited = str_eq(key->member, t->f->name) && !key->released;
-vip: the kernel is taken to be at most 1 s late (S30) | common/core/vip_contract.h | short_ms < long_ms ? short_ms : long_ms | short_ms
+vip: the kernel is taken to be at most 1 s late (S30) | common/core/ipc/vip_contract.h | short_ms < long_ms ? short_ms : long_ms | short_ms
 vip: a dead link does not count (V30) | worker/ha/lease/vip_lease.c | if (link_fails || | if (false ||
 vip: a dead pooler does not count (V30) | worker/ha/lease/vip_lease.c | || pooler_fails || | ||
 vip: a leader that cannot serve passes no lease on (V30) | worker/ha/lease/vip_lease.c | (takes || passes_on) && | takes &&

@@ -6,13 +6,13 @@
 
 #include "common/core/invariant.h"
 #include "common/model/defaults.h"
-#include "tests/sim/sim_checks.h"
-#include "tests/sim/sim_dcs.h"
-#include "tests/sim/sim_faults.h"
-#include "tests/sim/sim_net.h"
-#include "tests/sim/sim_node.h"
-#include "tests/sim/sim_pg.h"
-#include "tests/sim/sim_words.h"
+#include "tests/sim/checks/checks.h"
+#include "tests/sim/world/dcs.h"
+#include "tests/sim/faults/faults.h"
+#include "tests/sim/world/net.h"
+#include "tests/sim/agent/node.h"
+#include "tests/sim/world/pg.h"
+#include "tests/sim/engine/words.h"
 
 enum sim_kind {
 	/* store */
@@ -86,7 +86,7 @@ struct sim_config {
 	bool service_checks;
 	enum { SIM_VIP_NONE, SIM_VIP_LEADER, SIM_VIP_POOLER } vip; /* what it follows */
 	bool short_copies; /* what is rewound is consistent only with WAL of its leader */
-	bool unkind;	   /* sim_unkind.c */
+	bool unkind;	   /* faults/unkind.c */
 	int64_t duration_ms, heal_ms;
 	unsigned loss_per_mille, dup_per_mille, unanswered_per_mille;
 	int64_t net_delay_ms;
@@ -144,7 +144,7 @@ struct sim {
 	uint64_t events, turns, commits, acks, promotions, revocations;
 };
 
-/* sim_run.c */
+/* engine/run.c */
 void sim_build(struct sim *s, uint64_t seed, const struct sim_fault_mask *drop);
 void sim_drop_faults(struct sim *s, const struct sim_fault_mask *drop);
 void sim_run(struct sim *s);
@@ -158,7 +158,7 @@ const struct settings *sim_config_now(const struct sim *s);
 int64_t sim_liveness_bound_ms(const struct sim *s);
 bool sim_recovery_goes_on(const struct sim *s);
 
-/* sim_boot.c: empty clusters, members that are removed */
+/* faults/boot.c: empty clusters, members that are removed */
 void boot_empty(struct sim *s);
 void boot_profile(struct sim *s, uint64_t seed);
 void boot_wipe(struct sim *s, int node);
@@ -171,7 +171,7 @@ void boot_rename_failed(struct sim *s, int node);
 int boot_sysid(const struct sim *s); /* of the cluster as /initialize says; 0 = none */
 void boot_check_end(struct sim *s);
 
-/* sim_topology.c: members that differ */
+/* faults/topology.c: members that differ */
 void topo_profile(struct sim *s, uint64_t seed);
 void topo_fault(struct sim *s, const struct sim_fault *f, bool begin);
 void topo_heal(struct sim *s);
@@ -184,7 +184,7 @@ void topo_copy_slots(struct sim *s, int node);
 bool topo_twin(const struct sim *s, int node, int leader);
 void topo_check_promoted(struct sim *s, int node, bool ordered);
 
-/* sim_late.c: what comes late, or is asked for later; a store that lost everything */
+/* faults/late.c: what comes late, or is asked for later; a store that lost everything */
 void late_profile(struct sim *s, uint64_t seed);
 void late_fault(struct sim *s, const struct sim_fault *f, bool begin);
 void late_heal(struct sim *s);
@@ -193,26 +193,26 @@ int64_t late_wall_us(const struct sim *s, int node);
 void late_check_published(struct sim *s, int node, int sysid);
 void late_check_end(struct sim *s);
 
-/* sim_hang.c: a PostgreSQL that answers nobody */
+/* faults/hang.c: a PostgreSQL that answers nobody */
 void service_profile(struct sim *s, uint64_t seed);
 void service_fault(struct sim *s, const struct sim_fault *f, bool begin);
 void service_tick(struct sim *s);
 void hang_profile(struct sim *s, uint64_t seed);
 void hang_fault(struct sim *s, const struct sim_fault *f, bool begin);
 
-/* sim_site.c: a linked site that is promoted */
+/* world/site.c: a linked site that is promoted */
 void site_fault(struct sim *s, const struct sim_fault *f, bool begin);
 void site_view(struct sim *s, int node, struct ha_view *v);
 void site_after_step(struct sim *s, int node);
 void site_check_ack(struct sim *s, int node);
 
-/* sim_stop.c: pgregentctl stop and start */
+/* faults/stop.c: pgregentctl stop and start */
 void stop_profile(struct sim *s, uint64_t seed);
 void stop_fault(struct sim *s, const struct sim_fault *f, bool begin);
 bool stop_names(const struct sim *s, int node); /* in the settings that its worker knows */
 void stop_check_plan(struct sim *s, int node, const struct ha_plan *plan);
 
-/* sim_short_lease.c: fast_failover */
+/* agent/short_lease.c: fast_failover */
 #define SHORT_LEASE_SEEDS_FROM 3100000000ull
 #define SHORT_LEASE_SEEDS_TO   3199999999ull
 void short_lease_profile(struct sim *s, uint64_t seed);
@@ -224,7 +224,7 @@ enum dcs_outcome short_lease_revoke(struct sim *s, const struct sim_op *op);
 void heartbeat_start(struct sim *s, int node);
 void heartbeat_event(struct sim *s, const struct sim_event *ev);
 
-/* sim_vip.c: the virtual IP */
+/* agent/vip.c: the virtual IP */
 #define VIP_SEEDS_FROM 3750000000ull
 #define VIP_SEEDS_TO   3799999999ull
 void vip_profile(struct sim *s, uint64_t seed);
@@ -235,7 +235,7 @@ void vip_worker_gone(struct sim *s, int node);
 enum dcs_outcome vip_key_write(struct sim *s, struct sim_op *op);
 void vip_check_served(struct sim *s); /* several times a second */
 
-/* sim_unkind.c: steps that never end, connections that linger, facts that are not true */
+/* faults/unkind.c: steps that never end, connections that linger, facts that are not true */
 void unkind_profile(struct sim *s, uint64_t seed);
 void unkind_fault(struct sim *s, const struct sim_fault *f, bool begin);
 void unkind_view(struct sim *s, int node, struct ha_view *v, struct pg_sql *sql);
@@ -248,7 +248,7 @@ bool unkind_lingers(struct sim *s, int primary, int standby);
 bool unkind_senders_hold_exit(const struct sim *s, int node);
 bool unkind_wal_end_unknown(const struct sim *s, int node);
 
-/* sim_remote.c: the remote primary of a standby cluster, backups */
+/* world/remote.c: the remote primary of a standby cluster, backups */
 void remote_profile(struct sim *s, uint64_t seed);
 void remote_begin(struct sim *s);
 void remote_event(struct sim *s, const struct sim_event *ev);
@@ -260,7 +260,7 @@ void remote_check_promoted(struct sim *s, int node);
 bool remote_stands_by(const struct sim *s);
 void remote_check_alive(struct sim *s, int leader);
 
-/* sim_patroni.c: members that run Patroni's rules */
+/* agent/patroni.c: members that run Patroni's rules */
 void patroni_profile(struct sim *s, uint64_t seed);
 void patroni_start(struct sim *s, int node);
 void patroni_event(struct sim *s, const struct sim_event *ev);
@@ -276,7 +276,7 @@ void patroni_polled(struct sim *s, int node);
 	} while (0)
 __attribute__((format(printf, 3, 4))) void sim_print(
 	const struct sim *s, int node, const char *fmt, ...);
-/* sim_trace.c: what is recorded is told member by member. */
+/* engine/trace.c: what is recorded is told member by member. */
 void trace_begin(struct sim *s);
 void trace_end(struct sim *s);
 void trace_free(void);

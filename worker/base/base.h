@@ -4,9 +4,9 @@
 #pragma once
 #include <jansson.h>
 
-#include "common/core/ipc.h"
+#include "common/core/ipc/ipc.h"
 #include "common/core/loop.h"
-#include "common/core/shm.h"
+#include "common/core/ipc/shm.h"
 #include "common/ext/http.h"
 #include "common/model/ha_plan.h"
 #include "common/model/settings.h"

@@ -7,8 +7,8 @@
 #include "common/core/clock.h"
 #include "common/core/invariant.h"
 #include "common/core/str.h"
-#include "common/core/files_msgs.h"
-#include "common/core/supervisor_contract.h"
+#include "common/core/ipc/files_msgs.h"
+#include "common/core/ipc/supervisor_contract.h"
 
 static void unwatch_pg(struct co *co)
 {

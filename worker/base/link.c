@@ -5,10 +5,10 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "common/core/alive.h"
+#include "common/core/ipc/alive.h"
 #include "common/core/clock.h"
 #include "common/core/log.h"
-#include "common/core/shm_layout.h"
+#include "common/core/ipc/shm_layout.h"
 #include "common/core/str.h"
 #include "worker/base/base.h"
 
@@ -117,7 +117,7 @@ void link_take_api(struct worker_base *g, int fd)
 		log_error("could not watch the connection to pgregent-api: %s", err.text);
 }
 
-/* ---- what the supervisor is owed (common/core/supervised.h) ---- */
+/* ---- what the supervisor is owed (common/core/ipc/supervised.h) ---- */
 
 void link_take_page(struct worker_base *g, int fd)
 {

@@ -5,10 +5,10 @@
 #include <stdint.h>
 
 #include "common/core/err.h"
-#include "common/core/ipc.h"
+#include "common/core/ipc/ipc.h"
 #include "common/core/loop.h"
-#include "common/core/shm.h"
-#include "common/core/supervised.h"
+#include "common/core/ipc/shm.h"
+#include "common/core/ipc/supervised.h"
 
 struct worker_base;
 

@@ -10,7 +10,7 @@
 #include "common/core/invariant.h"
 #include "common/core/log.h"
 #include "common/core/str.h"
-#include "common/core/supervisor_contract.h"
+#include "common/core/ipc/supervisor_contract.h"
 
 #define ORDER_ANSWER_MS                                                                            \
 	5000 /* the supervisor answers orders at once; silence means it is going away */

@@ -8,9 +8,9 @@
 #include <sys/types.h>
 
 #include "common/core/buf.h"
-#include "common/core/ipc.h"
+#include "common/core/ipc/ipc.h"
 #include "common/core/loop.h"
-#include "common/core/supervisor_contract.h"
+#include "common/core/ipc/supervisor_contract.h"
 
 #define HOST_REQUESTS_MAX 64
 
@@ -142,7 +142,7 @@ void host_jobs_forget(struct host *h);
 const char *host_orphan_peek(const struct host *h);
 uint64_t host_orphan_find(const struct host *h, const char *name); /* such a job; 0 = none */
 void host_orphan_cancel(struct host *h, uint64_t job);
-/* See common/core/files_msgs.h for ops and tails. */
+/* See common/core/ipc/files_msgs.h for ops and tails. */
 uint64_t host_files(struct host *h, uint32_t op, uint32_t mode, int64_t offset, int64_t max_bytes,
 	uint64_t op_arg, const void *tail, size_t tail_len, int64_t timeout_ms, host_fn fn,
 	void *arg);

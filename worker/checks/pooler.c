@@ -1,6 +1,6 @@
 /* Compares this member's pooler with the rules and limits of its PostgreSQL. See checks.h. Worker
  * process. */
-#include "common/config/pooler.h"
+#include "common/config/sections/pooler.h"
 
 #include <string.h>
 

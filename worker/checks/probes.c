@@ -5,7 +5,7 @@
 
 #include "common/core/clock.h"
 #include "common/core/str.h"
-#include "common/core/supervisor_contract.h"
+#include "common/core/ipc/supervisor_contract.h"
 #include "common/dcs/etcd/embedded/embedded.h"
 #include "common/ext/json.h"
 #include "worker/checks/checks.h"

@@ -5,7 +5,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-#include "common/config/open_rest.h"
+#include "common/config/validate/open_rest.h"
 #include "common/core/clock.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"

@@ -1,8 +1,8 @@
 /* The room of the configuration: local file and environment, the dynamic document, and what follows
  * from a change of them. Worker process. */
 #pragma once
-#include "common/config/deletion.h"
-#include "common/config/local.h"
+#include "common/config/validate/deletion.h"
+#include "common/config/load/local.h"
 #include "worker/config/adoption.h"
 #include "worker/config/findings.h"
 #include "worker/postgres/operations/write_file.h"

@@ -4,9 +4,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "common/config/change.h"
-#include "common/config/dynamic.h"
-#include "common/config/fallback.h"
+#include "common/config/validate/change.h"
+#include "common/config/load/dynamic.h"
+#include "common/config/validate/fallback.h"
 #include "common/config/params.h"
 #include "common/config/schema.h"
 #include "common/core/limits.h"

@@ -5,7 +5,7 @@
 #include "common/config/params.h"
 #include "common/config/value.h"
 #include "common/core/clock.h"
-#include "common/core/files_msgs.h"
+#include "common/core/ipc/files_msgs.h"
 #include "common/core/hash.h"
 #include "common/core/log.h"
 #include "worker/config/config.h"

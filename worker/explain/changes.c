@@ -2,9 +2,9 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "common/core/shm_layout.h"
+#include "common/core/ipc/shm_layout.h"
 #include "common/core/str.h"
-#include "common/core/supervisor_contract.h"
+#include "common/core/ipc/supervisor_contract.h"
 #include "common/core/utf8.h"
 #include "common/ext/json.h"
 #include "common/status/eligibility.h"

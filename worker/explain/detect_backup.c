@@ -1,7 +1,7 @@
 /* The events and conditions of backups and of a restore. Worker process. */
 #include <stdio.h>
 
-#include "common/config/deletion.h"
+#include "common/config/validate/deletion.h"
 #include "common/core/clock.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"

@@ -2,7 +2,7 @@
  * process. */
 #include <string.h>
 
-#include "common/config/managed.h"
+#include "common/config/load/managed.h"
 #include "common/core/clock.h"
 #include "common/core/str.h"
 #include "common/dcs/etcd/embedded/embedded.h"

@@ -1,7 +1,7 @@
 /* Conditions of the agent's and PostgreSQL's configuration. Worker process. */
 #include <string.h>
 
-#include "common/config/fallback.h"
+#include "common/config/validate/fallback.h"
 #include "common/ext/json.h"
 #include "common/status/server_version.h"
 #include "worker/explain/explain.h"

@@ -4,7 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "common/config/logging.h"
+#include "common/config/sections/logging.h"
 #include "common/core/clock.h"
 #include "common/core/utf8.h"
 #include "common/model/rules.h"

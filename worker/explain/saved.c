@@ -5,7 +5,7 @@
 #include <errno.h>
 
 #include "common/core/clock.h"
-#include "common/core/files_msgs.h"
+#include "common/core/ipc/files_msgs.h"
 #include "common/core/str.h"
 #include "common/dcs/etcd/embedded/embedded.h"
 #include "common/ext/json.h"

@@ -1,7 +1,7 @@
 /* A query for what goes wrong in PostgreSQL without affecting the HA rules: the archiver, waiting
  * commits, errors in its files. It shares the connection of the health checks, which fall back to
  * the HA cycle's query while it runs. Worker process. */
-#include "common/config/backup.h"
+#include "common/config/sections/backup.h"
 #include "common/core/clock.h"
 #include "common/ext/json.h"
 #include "common/model/commit_module.h"

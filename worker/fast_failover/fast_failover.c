@@ -5,7 +5,7 @@
 #include <stdlib.h>
 
 #include "common/core/clock.h"
-#include "common/core/heartbeat_contract.h"
+#include "common/core/ipc/heartbeat_contract.h"
 #include "common/core/log.h"
 #include "common/core/str.h"
 #include "common/ext/b64.h"

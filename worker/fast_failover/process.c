@@ -4,7 +4,7 @@
 
 #include "common/core/clock.h"
 #include "common/core/fd.h"
-#include "common/core/heartbeat_contract.h"
+#include "common/core/ipc/heartbeat_contract.h"
 #include "common/core/log.h"
 #include "worker/fast_failover/fast_failover.h"
 

@@ -3,7 +3,7 @@
 #include <arpa/inet.h>
 #include <string.h>
 
-#include "common/config/local.h"
+#include "common/config/load/local.h"
 #include "common/core/clock.h"
 #include "common/core/str.h"
 #include "common/ext/dns.h"

@@ -3,7 +3,7 @@
 #pragma once
 #include <jansson.h>
 
-#include "common/config/local.h"
+#include "common/config/load/local.h"
 #include "common/model/settings.h"
 
 struct explanation {

@@ -2,8 +2,8 @@
  * the two cannot disagree on precedence. See explain_config.h. */
 #include <string.h>
 
-#include "common/config/dynamic.h"
-#include "common/config/fast_failover.h"
+#include "common/config/load/dynamic.h"
+#include "common/config/sections/fast_failover.h"
 #include "common/config/show.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"

@@ -5,9 +5,9 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "common/config/change.h"
-#include "common/config/citus.h"
-#include "common/config/program.h"
+#include "common/config/validate/change.h"
+#include "common/config/sections/citus.h"
+#include "common/config/validate/program.h"
 #include "common/core/clock.h"
 #include "common/core/str.h"
 #include "common/core/wait.h"

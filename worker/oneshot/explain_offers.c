@@ -4,9 +4,9 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "common/config/dynamic.h"
-#include "common/config/env.h"
-#include "common/config/shared.h"
+#include "common/config/load/dynamic.h"
+#include "common/config/load/env.h"
+#include "common/config/load/shared.h"
 #include "common/config/show.h"
 #include "common/core/str.h"
 #include "common/dcs/dcs.h"
@@ -254,7 +254,7 @@ static void add_variable(const struct explanation *x, char *entry, json_t *layer
 	json_array_append_new(layers, layer);
 }
 
-/* In the order of common/config/local.c. */
+/* In the order of common/config/load/local.c. */
 static json_t *read_layers(const struct explanation *x, struct err *err)
 {
 	json_t *layers = json_copy(x->files);

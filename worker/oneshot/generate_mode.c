@@ -8,9 +8,9 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "common/config/generate.h"
-#include "common/config/local.h"
-#include "common/config/program.h"
+#include "common/config/load/generate.h"
+#include "common/config/load/local.h"
+#include "common/config/validate/program.h"
 #include "common/core/limits.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"

@@ -10,7 +10,7 @@
 #include <termios.h>
 #include <unistd.h>
 
-#include "common/config/generate.h"
+#include "common/config/load/generate.h"
 #include "common/core/limits.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"

@@ -3,7 +3,7 @@
 #pragma once
 #include <jansson.h>
 
-#include "common/config/local.h"
+#include "common/config/load/local.h"
 #include "common/core/err.h"
 #include "common/core/limits.h"
 #include "worker/oneshot/options.h"

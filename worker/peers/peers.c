@@ -7,7 +7,7 @@
 #include "common/core/clock.h"
 #include "common/core/log.h"
 #include "common/core/str.h"
-#include "common/core/supervisor_contract.h"
+#include "common/core/ipc/supervisor_contract.h"
 #include "common/dcs/decode.h"
 #include "common/ext/http_plain.h"
 #include "common/ext/json.h"

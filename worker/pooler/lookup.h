@@ -4,7 +4,7 @@
  * to anybody. So the query reads only one view, in a schema whose name begins with pg_. PostgreSQL
  * lets no ordinary role create such a schema, and pg_dump leaves it out. Worker process. */
 #pragma once
-#include "common/config/pooler.h"
+#include "common/config/sections/pooler.h"
 
 #define LOOKUP_SCHEMA "pg_pgregent"
 

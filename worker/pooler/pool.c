@@ -5,7 +5,7 @@
 
 #include "common/core/clock.h"
 #include "common/core/str.h"
-#include "common/core/supervisor_contract.h"
+#include "common/core/ipc/supervisor_contract.h"
 #include "common/core/utf8.h"
 #include "worker/pooler/parts.h"
 

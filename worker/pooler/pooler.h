@@ -14,7 +14,7 @@
  *   auth_role.c  creates the role and the views through which PgBouncer looks up passwords
  *   lookup.c     the SQL for that */
 #pragma once
-#include "common/config/pooler.h"
+#include "common/config/sections/pooler.h"
 #include "worker/base/base.h"
 #include "worker/pooler/port_check.h"
 #include "worker/postgres/pgctx.h"

@@ -9,7 +9,7 @@
 #include "common/model/settings.h"
 #include "worker/base/supervisor_client.h"
 #include "worker/postgres/client/co_sql.h"
-#include "worker/postgres/operations/wake.h"
+#include "worker/postgres/operations/lifecycle/wake.h"
 
 /* Whom a standby follows. */
 struct pg_target {
@@ -125,8 +125,8 @@ struct pgctx {
 	bool custom_bootstrap, keep_recovery;
 	/* bootstrap.c: the store names the cluster; an earlier worker was making it. */
 	bool published, recalled;
-	bool found; /* worker/postgres/operations/previous_worker.c: what an earlier worker left is
-		       known */
+	bool found; /* worker/postgres/operations/lifecycle/previous_worker.c: what an earlier
+		       worker left is known */
 	uint64_t promoting_generation; /* of the postmaster whose on_role_change is due; 0 = none */
 	enum pg_callback callback_pending; /* at the end of the next start */
 	/* callbacks.c: those that run; on_reload has a lane of its own. */
@@ -137,13 +137,13 @@ struct pgctx {
 	} scripts;
 	struct long_job long_job; /* the last one that was started; it may have ended */
 	char sockets_told[sizeof(
-		((struct co *)0)->note)]; /* worker/postgres/operations/socket_locks.c:
+		((struct co *)0)->note)]; /* worker/postgres/operations/lifecycle/socket_locks.c:
 					     its last warning */
 	bool promote_committed;
 	bool own_wal; /* as the HA rules knew when the task began (X255) */
 	char last_error[480];
 	/* What was told last, so that the same is not told again:
-	 * worker/postgres/operations/controldata_job.c, rewind.c. */
+	 * worker/postgres/operations/wal/controldata_job.c, rewind.c. */
 	uint32_t control_told_version;
 	bool control_told_good;
 	char rewind_told[2][300];

@@ -8,12 +8,12 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "common/config/dynamic.h"
+#include "common/config/load/dynamic.h"
 #include "common/core/clock.h"
 #include "common/core/iso8601.h"
 #include "common/core/killtree.h"
 #include "common/core/log.h"
-#include "common/core/shm_layout.h"
+#include "common/core/ipc/shm_layout.h"
 #include "common/core/str.h"
 #include "common/dcs/decode.h"
 #include "common/dcs/pg_upgrade_key.h"

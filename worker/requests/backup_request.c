@@ -4,7 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "common/config/container.h"
+#include "common/config/container/container.h"
 #include "common/core/clock.h"
 #include "common/core/str.h"
 #include "common/dcs/restore_key.h"

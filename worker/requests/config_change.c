@@ -5,9 +5,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "common/config/change.h"
-#include "common/config/validate.h"
-#include "common/core/api_contract.h"
+#include "common/config/validate/change.h"
+#include "common/config/validate/validate.h"
+#include "common/core/ipc/api_contract.h"
 #include "common/ext/json.h"
 #include "common/ext/stop_keys.h"
 #include "worker/postgres/config/parameters.h"

@@ -6,7 +6,7 @@
 
 #include "common/core/clock.h"
 #include "common/core/str.h"
-#include "common/core/supervisor_contract.h"
+#include "common/core/ipc/supervisor_contract.h"
 #include "common/dcs/pg_upgrade_key.h"
 #include "common/ext/json.h"
 #include "worker/ha/cluster_ops/pg_upgrade.h"

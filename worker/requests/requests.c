@@ -5,8 +5,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "common/core/api_contract.h"
-#include "common/core/bigtail.h"
+#include "common/core/ipc/api_contract.h"
+#include "common/core/ipc/bigtail.h"
 #include "common/core/clock.h"
 #include "common/core/log.h"
 #include "common/core/str.h"

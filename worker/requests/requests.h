@@ -1,6 +1,6 @@
 /* The room of requests: what api asks for, and who waits for its end. Worker process. */
 #pragma once
-#include "common/core/api_contract.h"
+#include "common/core/ipc/api_contract.h"
 #include "common/status/reply_code.h"
 #include "common/status/rolling.h"
 #include "worker/base/base.h"

@@ -7,9 +7,9 @@
 #include <sys/stat.h>
 
 #include "common/core/clock.h"
-#include "common/core/files_msgs.h"
+#include "common/core/ipc/files_msgs.h"
 #include "common/core/log.h"
-#include "common/core/supervisor_contract.h"
+#include "common/core/ipc/supervisor_contract.h"
 #include "common/status/server_version.h"
 
 #define STAT_MS	      5000

@@ -9,7 +9,7 @@
 #include "worker/peers/peers.h"
 #include "worker/pooler/pooler.h"
 #include "worker/ha/slots/slot_drop.h"
-#include "worker/postgres/operations/controldata_job.h"
+#include "worker/postgres/operations/wal/controldata_job.h"
 #include "worker/base/supervisor_client.h"
 #include "worker/postgres/process_state.h"
 #include "worker/postgres/pgctx.h"

@@ -4,9 +4,9 @@
 
 #include "common/core/clock.h"
 #include "common/core/log.h"
-#include "common/core/files_msgs.h"
+#include "common/core/ipc/files_msgs.h"
 #include "worker/ha/base/app_name.h"
-#include "worker/postgres/operations/bootstrap.h"
+#include "worker/postgres/operations/clone/bootstrap.h"
 #include "worker/postgres/config/sync_names.h"
 #include "worker/server/observe.h"
 #include "worker/server/cluster_ops/pg_upgrade.h"

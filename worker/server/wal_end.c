@@ -4,7 +4,7 @@
 
 #include <string.h>
 
-#include "common/core/files_msgs.h"
+#include "common/core/ipc/files_msgs.h"
 #include "common/core/log.h"
 #include "common/core/str.h"
 

@@ -5,7 +5,7 @@
 
 #include "common/core/clock.h"
 #include "common/core/log.h"
-#include "common/core/shm_layout.h"
+#include "common/core/ipc/shm_layout.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
 #include "worker/store/store.h"

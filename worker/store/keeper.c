@@ -4,7 +4,7 @@
 
 #include "common/core/clock.h"
 #include "common/core/log.h"
-#include "common/core/shm_layout.h"
+#include "common/core/ipc/shm_layout.h"
 #include "worker/store/keeper.h"
 
 static void run(struct store *st, const struct keeper_event *ev);

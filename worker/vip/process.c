@@ -6,7 +6,7 @@
 #include "common/core/log.h"
 #include "common/core/str.h"
 #include "common/core/utf8.h"
-#include "common/core/vip_contract.h"
+#include "common/core/ipc/vip_contract.h"
 #include "worker/vip/vip.h"
 
 #define RESPONSE_MS 2000

@@ -2,7 +2,7 @@
  * writes the DCS key /vip, and passes the orders to pgregent-vip. Others read this struct and
  * change nothing in it. Worker process. */
 #pragma once
-#include "common/config/vip.h"
+#include "common/config/sections/vip.h"
 #include "worker/ha/lease/vip_lease.h"
 #include "worker/pooler/pooler.h"
 

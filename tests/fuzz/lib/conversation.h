@@ -2,7 +2,7 @@
 #pragma once
 #include <sys/types.h>
 
-#include "common/core/ipc.h"
+#include "common/core/ipc/ipc.h"
 #include "tests/fuzz/lib/fuzz.h"
 
 /* ---- defined by the receiver ---- */

@@ -4,7 +4,7 @@ from basics.util import wait_until
 
 
 def test_the_postmaster_is_woken_only_where_it_can_miss_the_new_walreceiver(work):
-    """The race cannot be provoked without a debugger, so this checks the connections that end it (worker/postgres/operations/wake.h)."""
+    """The race cannot be provoked without a debugger, so this checks the connections that end it (worker/postgres/operations/lifecycle/wake.h)."""
     c = Cluster(work, postgresql={"parameters": {"log_statement": "all"}})
     try:
         c.start()

@@ -10,14 +10,14 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "common/core/api_contract.h"
-#include "common/core/bigtail.h"
+#include "common/core/ipc/api_contract.h"
+#include "common/core/ipc/bigtail.h"
 #include "common/core/clock.h"
-#include "common/core/ipc.h"
-#include "common/core/shm.h"
-#include "common/core/shm_layout.h"
+#include "common/core/ipc/ipc.h"
+#include "common/core/ipc/shm.h"
+#include "common/core/ipc/shm_layout.h"
 #include "common/core/str.h"
-#include "common/core/supervisor_contract.h"
+#include "common/core/ipc/supervisor_contract.h"
 
 #define ANSWERS 20
 

@@ -22,8 +22,8 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "common/core/files_msgs.h"
-#include "common/core/ipc.h"
+#include "common/core/ipc/files_msgs.h"
+#include "common/core/ipc/ipc.h"
 
 #define FAIL_MS	      2500 /* longer than two HA cycles of the test */
 #define LATE_MS	      6000 /* longer than the timeout of most queries */

@@ -12,8 +12,8 @@
 #include <unistd.h>
 
 #include "common/core/clock.h"
-#include "common/core/shm.h"
-#include "common/core/shm_layout.h"
+#include "common/core/ipc/shm.h"
+#include "common/core/ipc/shm_layout.h"
 
 #define LOOK_EVERY_MS 5
 

@@ -17,9 +17,9 @@
 
 #include "common/core/buf.h"
 #include "common/core/clock.h"
-#include "common/core/ipc.h"
-#include "common/core/shm.h"
-#include "common/core/shm_layout.h"
+#include "common/core/ipc/ipc.h"
+#include "common/core/ipc/shm.h"
+#include "common/core/ipc/shm_layout.h"
 #include "common/core/str.h"
 #include "supervisor/fence/guard.h"
 

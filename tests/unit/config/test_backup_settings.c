@@ -8,7 +8,7 @@
 
 #include <cmocka.h>
 
-#include "common/config/backup.h"
+#include "common/config/sections/backup.h"
 #include "common/core/str.h"
 #include "ctl/backup/target.h"
 

@@ -12,8 +12,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "common/config/container.h"
-#include "common/config/local.h"
+#include "common/config/container/container.h"
+#include "common/config/load/local.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
 #include "common/ext/yaml.h"

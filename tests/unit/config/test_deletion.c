@@ -6,8 +6,8 @@
 
 #include <cmocka.h>
 
-#include "common/config/deletion.h"
-#include "common/config/retention.h"
+#include "common/config/validate/deletion.h"
+#include "common/config/sections/retention.h"
 #include "common/core/str.h"
 #include "common/ext/yaml.h"
 

@@ -7,7 +7,7 @@
 #include <string.h>
 #include <cmocka.h>
 
-#include "common/config/dynamic.h"
+#include "common/config/load/dynamic.h"
 #include "common/core/buf.h"
 #include "common/core/limits.h"
 #include "common/ext/json.h"

@@ -10,9 +10,9 @@
 #include <string.h>
 
 #include "api/settings_rest.h"
-#include "common/config/dynamic.h"
-#include "common/config/local.h"
-#include "common/config/logging.h"
+#include "common/config/load/dynamic.h"
+#include "common/config/load/local.h"
+#include "common/config/sections/logging.h"
 #include "common/core/log.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"

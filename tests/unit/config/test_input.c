@@ -8,9 +8,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "common/config/auth_lines.h"
-#include "common/config/change.h"
-#include "common/config/local.h"
+#include "common/config/validate/auth_lines.h"
+#include "common/config/validate/change.h"
+#include "common/config/load/local.h"
 #include "common/config/show.h"
 #include "common/core/limits.h"
 #include "common/ext/json.h"

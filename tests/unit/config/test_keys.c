@@ -8,8 +8,8 @@
 
 #include <string.h>
 
-#include "common/config/near.h"
-#include "common/config/validate.h"
+#include "common/config/validate/near.h"
+#include "common/config/validate/validate.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
 #include "common/ext/yaml.h"

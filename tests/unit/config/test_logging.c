@@ -11,7 +11,7 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "common/config/logging.h"
+#include "common/config/sections/logging.h"
 #include "common/core/str.h"
 #include "common/ext/yaml.h"
 
@@ -118,7 +118,7 @@ static void run(const char *section, const char *const *lines, const char *shown
 	for (; *lines != NULL; lines += 2) {
 		enum log_level level = LOG_INFO;
 		assert_true(logging_level(lines[0], &level));
-		log_at(level, "worker/postgres/operations/rewind.c", 1, "f", "%s", lines[1]);
+		log_at(level, "worker/postgres/operations/rewind/rewind.c", 1, "f", "%s", lines[1]);
 	}
 	log_at(LOG_CRITICAL, NULL, 0, NULL, "end");
 	ssize_t n = read(fds[0], out, sizeof(out) - 1);

@@ -9,9 +9,9 @@
 #include <string.h>
 #include <cmocka.h>
 
-#include "common/config/deletion.h"
-#include "common/config/dynamic.h"
-#include "common/config/fallback.h"
+#include "common/config/validate/deletion.h"
+#include "common/config/load/dynamic.h"
+#include "common/config/validate/fallback.h"
 #include "common/core/str.h"
 #include "common/core/utf8.h"
 #include "common/dcs/decode.h"
@@ -20,7 +20,7 @@
 #include "common/model/history.h"
 #include "common/model/pgstate.h"
 #include "worker/ha/sync/ssn.h"
-#include "worker/postgres/operations/branch.h"
+#include "worker/postgres/operations/rewind/branch.h"
 
 #define NAME_64 "0123456789012345678901234567890123456789012345678901234567890123"
 

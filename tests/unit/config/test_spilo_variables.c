@@ -9,7 +9,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "common/config/container.h"
+#include "common/config/container/container.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
 

@@ -17,9 +17,9 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "common/config/generate.h"
-#include "common/config/program.h"
-#include "common/config/validate.h"
+#include "common/config/load/generate.h"
+#include "common/config/validate/program.h"
+#include "common/config/validate/validate.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
 #include "common/ext/yaml.h"

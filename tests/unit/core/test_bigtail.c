@@ -10,7 +10,7 @@
 
 #include <cmocka.h>
 
-#include "common/core/bigtail.h"
+#include "common/core/ipc/bigtail.h"
 
 static void test_there_and_back(void **state)
 {

@@ -11,10 +11,10 @@
 
 #include "common/core/buf.h"
 #include "common/core/clock.h"
-#include "common/core/ipc.h"
+#include "common/core/ipc/ipc.h"
 #include "common/core/loop.h"
 #include "common/core/realdir.h"
-#include "common/core/shm.h"
+#include "common/core/ipc/shm.h"
 #include "common/core/str.h"
 
 static void test_str(void **state)

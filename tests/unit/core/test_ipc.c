@@ -12,7 +12,7 @@
 #include <cmocka.h>
 
 #include "common/core/buf.h"
-#include "common/core/ipc.h"
+#include "common/core/ipc/ipc.h"
 
 static struct ipc_rx rx;
 static char frame[LIMIT_IPC_FRAME + 64];

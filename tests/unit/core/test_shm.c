@@ -17,7 +17,7 @@
 #include <cmocka.h>
 
 #include "common/core/buf.h"
-#include "common/core/shm.h"
+#include "common/core/ipc/shm.h"
 
 #define DOC_MAX 65536
 #define KILLS	60

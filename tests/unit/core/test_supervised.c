@@ -10,9 +10,9 @@
 #include <cmocka.h>
 
 #include "common/core/clock.h"
-#include "common/core/shm_layout.h"
-#include "common/core/supervised.h"
-#include "common/core/supervisor_contract.h"
+#include "common/core/ipc/shm_layout.h"
+#include "common/core/ipc/supervised.h"
+#include "common/core/ipc/supervisor_contract.h"
 
 #define DIR "/nonexistent/test_supervised"
 

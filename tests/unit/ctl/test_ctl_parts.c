@@ -10,8 +10,8 @@
 #include "common/ext/json.h"
 #include "common/ext/yaml.h"
 #include "ctl/args.h"
-#include "ctl/diff.h"
-#include "ctl/table.h"
+#include "ctl/terminal/diff.h"
+#include "ctl/terminal/table.h"
 
 static const struct opt opts[] = { { 'e', "extended", NULL, false, NULL, "" },
 	{ 't', "timestamp", NULL, false, NULL, "" }, { 'f', "format", NULL, true, "json|tsv", "" },

@@ -11,11 +11,11 @@
 
 #include "common/core/clock.h"
 #include "common/core/str.h"
-#include "common/core/files_msgs.h"
-#include "common/core/supervisor_contract.h"
-#include "worker/postgres/operations/bootstrap.h"
-#include "worker/postgres/operations/controldata_job.h"
-#include "worker/postgres/operations/socket_locks.h"
+#include "common/core/ipc/files_msgs.h"
+#include "common/core/ipc/supervisor_contract.h"
+#include "worker/postgres/operations/clone/bootstrap.h"
+#include "worker/postgres/operations/wal/controldata_job.h"
+#include "worker/postgres/operations/lifecycle/socket_locks.h"
 
 /* One expected request and its answer. */
 struct step {

@@ -7,7 +7,7 @@
 #include <cmocka.h>
 
 #include "common/core/str.h"
-#include "worker/postgres/operations/archive.h"
+#include "worker/postgres/operations/wal/archive.h"
 
 static void test_missing(void **state)
 {

@@ -1,4 +1,4 @@
-/* Unit test of worker/postgres/operations/branch.c. */
+/* Unit test of worker/postgres/operations/rewind/branch.c. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -7,7 +7,7 @@
 #include <cmocka.h>
 
 #include "common/model/history.h"
-#include "worker/postgres/operations/branch.h"
+#include "worker/postgres/operations/rewind/branch.h"
 
 static const char leader[] = "1\t0/3000000\tno recovery target specified\n"
 			     "\n"

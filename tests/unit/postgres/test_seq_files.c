@@ -3,7 +3,7 @@
 
 #include "common/core/log.h"
 #include "tests/unit/lib/seq_rig.h"
-#include "worker/postgres/operations/control.h"
+#include "worker/postgres/operations/lifecycle/control.h"
 #include "worker/postgres/config/passfile.h"
 #include "worker/postgres/client/state_query.h"
 

@@ -6,8 +6,8 @@
 #include <string.h>
 #include <cmocka.h>
 
-#include "common/core/ipc.h"
-#include "worker/postgres/operations/socket_locks.h"
+#include "common/core/ipc/ipc.h"
+#include "worker/postgres/operations/lifecycle/socket_locks.h"
 
 static void test_split(void **state)
 {

@@ -11,7 +11,7 @@
 #include <cmocka.h>
 
 #include "common/core/clock.h"
-#include "worker/postgres/operations/walsenders.h"
+#include "worker/postgres/operations/lifecycle/walsenders.h"
 #include "worker/postgres/process_state.h"
 
 #define BOUND_MS 30000

@@ -7,8 +7,8 @@
 #include <cmocka.h>
 
 #include "common/core/str.h"
-#include "worker/postgres/operations/controldata.h"
-#include "worker/postgres/operations/waldump.h"
+#include "worker/postgres/operations/wal/controldata.h"
+#include "worker/postgres/operations/rewind/waldump.h"
 
 #define SHUTDOWN_15                                                                                \
 	"rmgr: XLOG        len (rec/tot):    114/   114, tx:          0, lsn: 0/0182E220, prev "   \

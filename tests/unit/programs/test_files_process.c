@@ -21,13 +21,13 @@
 #include "common/core/buf.h"
 #include "common/core/clock.h"
 #include "common/core/duty_watch.h"
-#include "common/core/ipc.h"
-#include "common/core/shm.h"
-#include "common/core/shm_layout.h"
+#include "common/core/ipc/ipc.h"
+#include "common/core/ipc/shm.h"
+#include "common/core/ipc/shm_layout.h"
 #include "common/core/str.h"
-#include "common/core/supervisor_contract.h"
+#include "common/core/ipc/supervisor_contract.h"
 #include "common/model/pgstate.h"
-#include "common/core/files_msgs.h"
+#include "common/core/ipc/files_msgs.h"
 #include "worker/programs/files/tree.h"
 
 #define WAIT_MS 10000

@@ -18,8 +18,8 @@
 #include "common/core/buf.h"
 #include "common/core/str.h"
 #include "worker/programs/files/pgcontrol.h"
-#include "worker/postgres/operations/controldata.h"
-#include "worker/postgres/operations/waldump.h"
+#include "worker/postgres/operations/wal/controldata.h"
+#include "worker/postgres/operations/rewind/waldump.h"
 
 static char base[64], bin[256];
 

@@ -17,7 +17,7 @@
 #include <cmocka.h>
 
 #include "common/core/str.h"
-#include "common/core/files_msgs.h"
+#include "common/core/ipc/files_msgs.h"
 #include "tests/unit/lib/scratch.h"
 #include "worker/programs/files/ops.h"
 #include "worker/programs/files/socket_locks.h"

@@ -19,7 +19,7 @@
 #include <unistd.h>
 
 #include "common/core/clock.h"
-#include "common/core/ipc.h"
+#include "common/core/ipc/ipc.h"
 
 struct deadman {
 	pid_t pid;

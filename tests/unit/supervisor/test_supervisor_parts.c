@@ -7,7 +7,7 @@
 #include <string.h>
 #include <cmocka.h>
 
-#include "common/core/supervisor_contract.h"
+#include "common/core/ipc/supervisor_contract.h"
 #include "supervisor/adopt.h"
 #include "supervisor/helpers.h"
 #include "supervisor/job.h"

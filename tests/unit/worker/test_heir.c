@@ -8,7 +8,7 @@
 #include <cmocka.h>
 
 #include "common/core/clock.h"
-#include "common/core/shm_layout.h"
+#include "common/core/ipc/shm_layout.h"
 #include "common/core/str.h"
 #include "worker/store/store.h"
 

@@ -9,13 +9,13 @@
 
 #include <cmocka.h>
 
-#include "common/config/dynamic.h"
+#include "common/config/load/dynamic.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
 #include "common/model/history.h"
 #include "tests/unit/lib/ha_fixture.h"
-#include "worker/postgres/operations/branch.h"
-#include "worker/postgres/operations/wal_compare.h"
+#include "worker/postgres/operations/rewind/branch.h"
+#include "worker/postgres/operations/rewind/wal_compare.h"
 #include "worker/server/task/task_timeline.h"
 
 #define ROW(t, l)                                                                                  \

@@ -6,7 +6,7 @@
 #include <stdint.h>
 #include <cmocka.h>
 
-#include "worker/postgres/operations/control.h"
+#include "worker/postgres/operations/lifecycle/control.h"
 #include "worker/postgres/client/state_query.h"
 
 /* Those of the test, below. */

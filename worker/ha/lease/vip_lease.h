@@ -18,7 +18,7 @@
  * With fast_failover the holder also promises to remove the address sooner than the kernel would:
  * a leader when its short lease expires, and a replica short_ms after its last renewal. */
 #pragma once
-#include "common/core/vip_contract.h"
+#include "common/core/ipc/vip_contract.h"
 #include "worker/ha/lease/arming.h"
 
 enum vip_listener {

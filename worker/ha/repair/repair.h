@@ -10,9 +10,9 @@
  *     FAILED      only a new base backup helps
  *     CHECKPOINT  this primary has run a checkpoint, so others may rewind from it
  *
- * The check itself is in worker/postgres/operations/divergence_check.c. A diverged member is never
- * a healthy replica (X82). The directory of an interrupted pg_rewind is never started (X42). Data
- * is deleted only if a setting or the user allows it (X107). */
+ * The check itself is in worker/postgres/operations/rewind/divergence_check.c. A diverged member is
+ * never a healthy replica (X82). The directory of an interrupted pg_rewind is never started (X42).
+ * Data is deleted only if a setting or the user allows it (X107). */
 #pragma once
 #include "worker/ha/base/base.h"
 

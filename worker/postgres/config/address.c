@@ -4,12 +4,12 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "common/config/dynamic.h"
-#include "common/config/local.h"
+#include "common/config/load/dynamic.h"
+#include "common/config/load/local.h"
 #include "common/config/params.h"
 #include "common/core/log.h"
 #include "common/core/str.h"
-#include "worker/postgres/operations/control.h"
+#include "worker/postgres/operations/lifecycle/control.h"
 
 /* The first directory of sockets; "" = there is none. */
 static void socket_dir(const struct pgctx *p, char out[static LIMIT_URL])

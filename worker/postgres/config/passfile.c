@@ -6,7 +6,7 @@
 
 #include "common/core/clock.h"
 #include "common/core/log.h"
-#include "common/core/files_msgs.h"
+#include "common/core/ipc/files_msgs.h"
 
 #define FILES_MS 30000
 #define KEEP_MS	 5000 /* as long as a walreceiver waits before it tries again */

@@ -4,7 +4,7 @@
 #include "common/core/log.h"
 #include "common/model/commit_module.h"
 #include "common/status/server_version.h"
-#include "worker/postgres/operations/control.h"
+#include "worker/postgres/operations/lifecycle/control.h"
 
 #define SQL_MS 3000
 

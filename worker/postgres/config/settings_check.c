@@ -10,8 +10,8 @@
 #include "common/core/hash.h"
 #include "common/core/log.h"
 #include "common/core/str.h"
-#include "common/core/files_msgs.h"
-#include "common/core/supervisor_contract.h"
+#include "common/core/ipc/files_msgs.h"
+#include "common/core/ipc/supervisor_contract.h"
 #include "worker/postgres/config/file_text.h"
 #include "worker/postgres/config/render.h"
 

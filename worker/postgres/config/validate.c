@@ -3,7 +3,7 @@
 
 #include <string.h>
 
-#include "common/config/program.h"
+#include "common/config/validate/program.h"
 #include "common/config/show.h"
 #include "common/core/limits.h"
 #include "common/core/str.h"

@@ -1,7 +1,7 @@
 /* What --validate-config says of PostgreSQL's own settings: the same that a start would. Run by a
  * process of its own: the server's program is asked, as by settings_check.h, and waited for. */
 #pragma once
-#include "common/config/validate.h"
+#include "common/config/validate/validate.h"
 
 extern const struct validate_pg pg_validate;
 /* Asks the server program that a member's configuration, tree, names. It adds the parameters that

@@ -4,7 +4,7 @@
 #include <stdio.h>
 
 #include "common/core/str.h"
-#include "worker/postgres/operations/branch.h"
+#include "worker/postgres/operations/rewind/branch.h"
 
 #define SQL_MS 5000
 

@@ -3,7 +3,7 @@
 
 #include <string.h>
 
-#include "common/core/files_msgs.h"
+#include "common/core/ipc/files_msgs.h"
 
 #define FILES_MS  30000
 #define PIECE_MAX (LIMIT_IPC_FRAME - LIMIT_PATH * 2 - 256)

@@ -4,7 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "common/config/retention.h"
+#include "common/config/sections/retention.h"
 #include "common/core/clock.h"
 #include "common/ext/json.h"
 #include "worker/programs/backup/gate.h"

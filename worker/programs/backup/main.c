@@ -12,7 +12,7 @@
 #include <sys/file.h>
 #include <unistd.h>
 
-#include "common/config/backup.h"
+#include "common/config/sections/backup.h"
 #include "common/core/runfile.h"
 #include "common/dcs/pg_upgrade_key.h"
 #include "common/ext/json.h"

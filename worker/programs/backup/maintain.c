@@ -4,7 +4,7 @@
 #include <sys/param.h>
 #include <unistd.h>
 
-#include "common/config/backup.h"
+#include "common/config/sections/backup.h"
 #include "common/core/wait.h"
 #include "common/ext/json.h"
 #include "worker/programs/backup/gate.h"

@@ -5,7 +5,7 @@
 #include <strings.h>
 #include <unistd.h>
 
-#include "common/config/saved_settings.h"
+#include "common/config/load/saved_settings.h"
 #include "common/ext/json.h"
 #include "worker/programs/backup/settings.h"
 

@@ -4,7 +4,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "common/config/backup.h"
+#include "common/config/sections/backup.h"
 #include "common/ext/json.h"
 #include "worker/programs/backup/backup.h"
 

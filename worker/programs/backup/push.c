@@ -6,7 +6,7 @@
 #include <sys/param.h>
 #include <unistd.h>
 
-#include "common/config/backup.h"
+#include "common/config/sections/backup.h"
 #include "common/core/duty.h"
 #include "common/core/runfile.h"
 #include "common/core/wait.h"

@@ -9,8 +9,8 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "common/config/backup.h"
-#include "common/config/program.h"
+#include "common/config/sections/backup.h"
+#include "common/config/validate/program.h"
 #include "common/core/child.h"
 #include "worker/programs/backup/backup.h"
 

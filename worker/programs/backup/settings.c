@@ -8,7 +8,7 @@
 #include <unistd.h>
 
 #include "common/config/params.h"
-#include "common/config/saved_settings.h"
+#include "common/config/load/saved_settings.h"
 #include "common/core/clock.h"
 #include "common/ext/b64.h"
 #include "common/ext/json.h"

@@ -1,5 +1,5 @@
-/* The cluster's settings in the repository (common/config/saved_settings.h), and the choice of the
- * data from which a new cluster is made. Part of pgregent-backup. */
+/* The cluster's settings in the repository (common/config/load/saved_settings.h), and the choice of
+ * the data from which a new cluster is made. Part of pgregent-backup. */
 #pragma once
 #include "worker/programs/backup/backup.h"
 

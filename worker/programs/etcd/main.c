@@ -11,7 +11,7 @@
 
 #include "common/config/agent_user.h"
 #include "common/core/log.h"
-#include "common/core/store_exit.h"
+#include "common/core/ipc/store_exit.h"
 #include "common/core/str.h"
 #include "worker/programs/etcd/state_files.h"
 #include "worker/programs/etcd/node.h"

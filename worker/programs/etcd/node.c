@@ -14,7 +14,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "common/config/citus.h"
+#include "common/config/sections/citus.h"
 #include "common/core/clock.h"
 #include "common/core/log.h"
 #include "common/core/signals.h"

@@ -2,7 +2,7 @@
  * this node alive and in the group of its partners. Everything that changes something happens in a
  * step, one after the other (node.c); what comes in meanwhile only leaves a mark. */
 #pragma once
-#include "common/config/local.h"
+#include "common/config/load/local.h"
 #include "common/core/log.h"
 #include "common/ext/http.h"
 #include "worker/programs/etcd/process.h"

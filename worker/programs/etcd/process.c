@@ -12,7 +12,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "common/config/program.h"
+#include "common/config/validate/program.h"
 #include "common/core/buf.h"
 #include "common/core/child.h"
 #include "common/core/clock.h"

@@ -10,7 +10,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "common/core/ipc.h"
+#include "common/core/ipc/ipc.h"
 #include "common/core/log.h"
 #include "common/core/pgproc.h"
 #include "common/core/str.h"

@@ -14,13 +14,13 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "common/core/ipc.h"
+#include "common/core/ipc/ipc.h"
 #include "common/core/log.h"
 #include "common/core/loop.h"
-#include "common/core/shm.h"
+#include "common/core/ipc/shm.h"
 #include "common/core/signals.h"
 #include "common/core/str.h"
-#include "common/core/supervised.h"
+#include "common/core/ipc/supervised.h"
 #include "worker/programs/files/datadir.h"
 #include "worker/programs/files/logwriter.h"
 #include "worker/programs/files/ops.h"

@@ -4,9 +4,9 @@
 #pragma once
 #include "common/core/buf.h"
 #include "common/core/err.h"
-#include "common/core/ipc_msgs.h"
+#include "common/core/ipc/ipc_msgs.h"
 #include "worker/programs/files/datadir.h"
-#include "common/core/files_msgs.h"
+#include "common/core/ipc/files_msgs.h"
 #include "worker/programs/files/fs.h"
 #include "worker/programs/files/write_test.h"
 

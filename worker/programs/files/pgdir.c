@@ -12,10 +12,10 @@
 #include <strings.h>
 #include <unistd.h>
 
-#include "common/core/ipc.h"
+#include "common/core/ipc/ipc.h"
 #include "common/core/str.h"
 #include "common/model/history.h"
-#include "common/core/files_msgs.h"
+#include "common/core/ipc/files_msgs.h"
 #include "worker/programs/files/tree.h"
 
 /* ---- configuration files ---- */

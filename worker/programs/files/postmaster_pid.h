@@ -4,7 +4,7 @@
 #include <stdbool.h>
 
 #include "common/core/err.h"
-#include "common/core/ipc_msgs.h"
+#include "common/core/ipc/ipc_msgs.h"
 
 /* No such file: ERR_OK with pid 0 and file_id 0. A file without a usable pid (empty, cut off by a
  * full disk): pid 0 with its file_id, so that the supervisor can have it removed once nobody is

@@ -7,11 +7,11 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "common/core/ipc.h"
+#include "common/core/ipc/ipc.h"
 #include "common/core/log.h"
 #include "common/core/str.h"
 #include "worker/programs/files/datadir.h"
-#include "common/core/files_msgs.h"
+#include "common/core/ipc/files_msgs.h"
 #include "worker/programs/files/postmaster_pid.h"
 
 /* One directory; the names count from dir_fd. */

@@ -1,7 +1,7 @@
 /* Finds the end of the WAL in pg_wal that a standby can replay, by reading the records as its
  * startup process will. Run by pgregent-files; it only reads. */
 #pragma once
-#include "common/core/files_msgs.h"
+#include "common/core/ipc/files_msgs.h"
 #include "worker/programs/files/fs.h"
 
 /* One call reads about so much, so that other requests do not wait long. */

@@ -2,7 +2,7 @@
  * time; the next request is read when it has left, so that a worker that does not read costs no
  * memory. Run by pgregent-files. */
 #pragma once
-#include "common/core/ipc.h"
+#include "common/core/ipc/ipc.h"
 #include "common/core/loop.h"
 #include "worker/programs/files/ops.h"
 

@@ -5,7 +5,7 @@
 #include <sys/types.h>
 
 #include "common/core/err.h"
-#include "common/core/files_msgs.h"
+#include "common/core/ipc/files_msgs.h"
 #include "worker/programs/files/fs.h"
 
 struct write_test {

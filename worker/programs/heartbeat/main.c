@@ -13,7 +13,7 @@
 
 #include "common/core/clock.h"
 #include "common/core/fd.h"
-#include "common/core/ipc.h"
+#include "common/core/ipc/ipc.h"
 #include "common/core/loop.h"
 #include "worker/programs/heartbeat/udp.h"
 #include "worker/programs/heartbeat/wire.h"

@@ -5,8 +5,8 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "common/config/container.h"
-#include "common/config/program.h"
+#include "common/config/container/container.h"
+#include "common/config/validate/program.h"
 #include "common/core/clock.h"
 #include "common/dcs/pg_upgrade_key.h"
 #include "common/ext/json.h"

@@ -2,7 +2,7 @@
  * version. Part of pgregent-pgupgrade. */
 #include <string.h>
 
-#include "common/config/program.h"
+#include "common/config/validate/program.h"
 #include "common/ext/json.h"
 #include "worker/programs/pg_upgrade/upgrade.h"
 

@@ -9,9 +9,9 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "common/config/backup.h"
-#include "common/config/local.h"
-#include "common/config/deletion.h"
+#include "common/config/sections/backup.h"
+#include "common/config/load/local.h"
+#include "common/config/validate/deletion.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
 #include "common/ext/yaml.h"

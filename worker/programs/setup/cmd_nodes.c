@@ -2,8 +2,8 @@
 #include <stdio.h>
 
 #include "common/config/connection.h"
-#include "common/config/fast_failover.h"
-#include "common/config/shared.h"
+#include "common/config/sections/fast_failover.h"
+#include "common/config/load/shared.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
 #include "worker/programs/etcd/managed/managed.h"

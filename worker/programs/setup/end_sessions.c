@@ -3,7 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "common/config/pooler.h"
+#include "common/config/sections/pooler.h"
 #include "common/core/wait.h"
 #include "common/ext/json.h"
 #include "common/ext/sql.h"

@@ -12,9 +12,9 @@
 #include <unistd.h>
 
 #include "common/model/managed.h"
-#include "common/config/program.h"
+#include "common/config/validate/program.h"
 #include "common/core/str.h"
-#include "common/config/dynamic.h"
+#include "common/config/load/dynamic.h"
 #include "common/model/commit_module.h"
 #include "worker/programs/etcd/known_bugs.h"
 #include "worker/programs/setup/setup.h"

@@ -5,7 +5,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "common/config/local.h"
+#include "common/config/load/local.h"
 #include "common/core/str.h"
 #include "common/model/operations.h"
 #include "worker/programs/etcd/managed/private_files.h"

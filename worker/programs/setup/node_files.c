@@ -10,7 +10,7 @@
 #include <unistd.h>
 
 #include "common/core/file.h"
-#include "common/config/shared.h"
+#include "common/config/load/shared.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
 #include "common/model/session_options.h"

@@ -3,7 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "common/config/fast_failover.h"
+#include "common/config/sections/fast_failover.h"
 #include "common/config/quantity.h"
 #include "common/core/str.h"
 #include "worker/programs/setup/setup.h"

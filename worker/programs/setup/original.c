@@ -7,8 +7,8 @@
 #include <sys/mman.h>
 #include <unistd.h>
 
-#include "common/config/backup.h"
-#include "common/config/saved_settings.h"
+#include "common/config/sections/backup.h"
+#include "common/config/load/saved_settings.h"
 #include "common/config/secrets.h"
 #include "common/core/clock.h"
 #include "common/core/iso8601.h"

@@ -3,7 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "common/config/dynamic.h"
+#include "common/config/load/dynamic.h"
 #include "common/core/str.h"
 #include "common/core/wait.h"
 #include "common/ext/json.h"

@@ -1,15 +1,15 @@
 /* The options and checks that init, join and set have for the settings of all nodes.
- * common/config/shared.h describes those. pgregent-setup. */
+ * common/config/load/shared.h describes those. pgregent-setup. */
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
 
-#include "common/config/backup.h"
-#include "common/config/deletion.h"
-#include "common/config/pooler.h"
-#include "common/config/program.h"
-#include "common/config/shared.h"
-#include "common/config/vip.h"
+#include "common/config/sections/backup.h"
+#include "common/config/validate/deletion.h"
+#include "common/config/sections/pooler.h"
+#include "common/config/validate/program.h"
+#include "common/config/load/shared.h"
+#include "common/config/sections/vip.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
 #include "worker/programs/setup/setup.h"

@@ -7,7 +7,7 @@
 #include <sys/socket.h>
 
 #include "common/core/fd.h"
-#include "common/core/vip_contract.h"
+#include "common/core/ipc/vip_contract.h"
 #include "worker/programs/vip/vip_program.h"
 
 #define REPLY_BYTES 32768

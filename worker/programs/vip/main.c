@@ -8,10 +8,10 @@
 #include <unistd.h>
 
 #include "common/core/clock.h"
-#include "common/core/ipc.h"
+#include "common/core/ipc/ipc.h"
 #include "common/core/loop.h"
 #include "common/core/str.h"
-#include "common/core/vip_contract.h"
+#include "common/core/ipc/vip_contract.h"
 #include "worker/programs/vip/vip_program.h"
 
 #define WORKER_FD 3

@@ -4,9 +4,9 @@
 #include <stdlib.h>
 
 #include "common/core/clock.h"
-#include "common/core/files_msgs.h"
+#include "common/core/ipc/files_msgs.h"
 #include "common/core/log.h"
-#include "worker/postgres/operations/archive_history.h"
+#include "worker/postgres/operations/wal/archive_history.h"
 
 #define PAUSE_MAX_MS 600000
 /* After this many failed checks, a failing restore_command is treated as if none were set. */

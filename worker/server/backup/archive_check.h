@@ -1,6 +1,6 @@
 /* Checks that the WAL archive has all timeline history files, once for each timeline of a primary
- * (worker/postgres/operations/archive_history.h). The check runs in the background, and delays no
- * other operation on PostgreSQL. Worker process. */
+ * (worker/postgres/operations/wal/archive_history.h). The check runs in the background, and delays
+ * no other operation on PostgreSQL. Worker process. */
 #pragma once
 #include "worker/server/server.h"
 

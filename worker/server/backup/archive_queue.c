@@ -10,10 +10,10 @@
 
 #include <string.h>
 
-#include "common/core/files_msgs.h"
+#include "common/core/ipc/files_msgs.h"
 #include "common/core/log.h"
 #include "common/core/str.h"
-#include "worker/postgres/operations/archive.h"
+#include "worker/postgres/operations/wal/archive.h"
 
 #define FILES_MS	   30000
 #define SEGMENT_NAME_BYTES 24

@@ -2,11 +2,11 @@
  * this member's part of a restore. All work is done by jobs of the program pgregent-backup, so none
  * of it can delay the HA cycle. Worker process. */
 #pragma once
-#include "common/config/backup.h"
+#include "common/config/sections/backup.h"
 #include "common/model/archive_gate.h"
 #include "common/model/cron.h"
 #include "common/model/restore.h"
-#include "worker/postgres/operations/control.h"
+#include "worker/postgres/operations/lifecycle/control.h"
 #include "worker/server/step_program.h"
 
 #define BACKUP_TEXT_BYTES 480

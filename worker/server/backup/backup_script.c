@@ -5,10 +5,10 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "common/config/container.h"
+#include "common/config/container/container.h"
 #include "common/core/clock.h"
 #include "common/core/str.h"
-#include "common/core/supervisor_contract.h"
+#include "common/core/ipc/supervisor_contract.h"
 #include "common/ext/json.h"
 #include "worker/server/backup/backup.h"
 

@@ -5,7 +5,7 @@
 #include <sys/param.h>
 
 #include "common/core/clock.h"
-#include "common/core/files_msgs.h"
+#include "common/core/ipc/files_msgs.h"
 #include "common/core/runfile.h"
 #include "common/core/str.h"
 #include "common/core/utf8.h"

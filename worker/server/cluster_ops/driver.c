@@ -5,7 +5,7 @@
 #include <stdio.h>
 
 #include "common/core/clock.h"
-#include "common/core/supervisor_contract.h"
+#include "common/core/ipc/supervisor_contract.h"
 #include "common/ext/json.h"
 
 void op_driver_init(struct op_driver *d, struct server *srv, const struct op_kind *kind,

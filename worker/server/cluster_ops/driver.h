@@ -2,7 +2,7 @@
  * same way for a restore and a major upgrade. Worker process. */
 #pragma once
 #include "worker/ha/cluster_ops/tracker.h"
-#include "worker/postgres/operations/control.h"
+#include "worker/postgres/operations/lifecycle/control.h"
 #include "worker/server/step_program.h"
 
 struct op_driver;

@@ -4,7 +4,7 @@
 #include <stdlib.h>
 
 #include "common/core/clock.h"
-#include "common/core/supervisor_contract.h"
+#include "common/core/ipc/supervisor_contract.h"
 #include "common/dcs/decode.h"
 #include "common/ext/json.h"
 #include "worker/server/cluster_ops/driver.h"

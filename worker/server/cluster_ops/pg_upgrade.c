@@ -10,9 +10,9 @@
 #include <string.h>
 
 #include "common/core/clock.h"
-#include "common/core/files_msgs.h"
+#include "common/core/ipc/files_msgs.h"
 #include "common/core/str.h"
-#include "common/core/supervisor_contract.h"
+#include "common/core/ipc/supervisor_contract.h"
 #include "common/dcs/pg_upgrade_key.h"
 #include "common/ext/json.h"
 #include "worker/ha/cluster_ops/pg_upgrade.h"

@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "common/core/clock.h"
-#include "common/core/files_msgs.h"
+#include "common/core/ipc/files_msgs.h"
 #include "worker/ha/slots/slot_budget.h"
 
 #define ANSWER_MS	   60000

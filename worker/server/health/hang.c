@@ -8,7 +8,7 @@
 #include "common/core/iso8601.h"
 #include "common/core/log.h"
 #include "common/core/str.h"
-#include "common/core/files_msgs.h"
+#include "common/core/ipc/files_msgs.h"
 #include "worker/ha/outage/pulse.h"
 #include "worker/postgres/process_state.h"
 #include "worker/server/health/hang.h"

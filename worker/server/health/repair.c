@@ -8,13 +8,13 @@
 #include "common/core/clock.h"
 #include "common/core/log.h"
 #include "common/core/str.h"
-#include "common/core/supervisor_contract.h"
+#include "common/core/ipc/supervisor_contract.h"
 #include "common/core/utf8.h"
-#include "worker/postgres/operations/clone_check.h"
-#include "worker/postgres/operations/control.h"
+#include "worker/postgres/operations/clone/clone_check.h"
+#include "worker/postgres/operations/lifecycle/control.h"
 #include "worker/postgres/operations/damage.h"
-#include "worker/postgres/operations/trial_start.h"
-#include "worker/postgres/operations/wal_supply.h"
+#include "worker/postgres/operations/lifecycle/trial_start.h"
+#include "worker/postgres/operations/wal/wal_supply.h"
 #include "worker/server/task/task.h"
 
 struct repair {

@@ -4,7 +4,7 @@
 #pragma once
 #include <jansson.h>
 
-#include "common/core/files_msgs.h"
+#include "common/core/ipc/files_msgs.h"
 #include "common/model/service.h"
 #include "worker/server/health/address_check.h"
 #include "worker/server/health/login_check.h"

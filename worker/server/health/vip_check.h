@@ -4,7 +4,7 @@
 #pragma once
 #include <jansson.h>
 
-#include "common/config/vip.h"
+#include "common/config/sections/vip.h"
 #include "worker/postgres/operations/identify.h"
 #include "worker/server/health/address_check.h"
 

@@ -3,7 +3,7 @@
 
 #include <string.h>
 
-#include "common/core/api_contract.h"
+#include "common/core/ipc/api_contract.h"
 #include "common/core/str.h"
 
 #define FAILSAFE_BYTES (API_BODY_MAX - 8192) /* the rest is for the name and the URLs */

@@ -10,7 +10,7 @@
 #include "common/core/log.h"
 #include "common/core/str.h"
 #include "common/model/by_name.h"
-#include "worker/postgres/operations/slot_copy.h"
+#include "worker/postgres/operations/clone/slot_copy.h"
 #include "worker/server/slots/slot_records.h"
 #include "worker/server/slots/slots.h"
 #include "worker/server/task/task.h"

@@ -1,7 +1,7 @@
 /* Runs a clone, which clears the data directory, once there is evidence that the data may go
  * (common/model/irreversible.def). Worker process. */
 #pragma once
-#include "worker/postgres/operations/bootstrap.h"
+#include "worker/postgres/operations/clone/bootstrap.h"
 #include "worker/postgres/operations/identify.h"
 #include "worker/server/task/task.h"
 

@@ -7,7 +7,7 @@
 #include <string.h>
 
 #include "common/core/clock.h"
-#include "common/core/files_msgs.h"
+#include "common/core/ipc/files_msgs.h"
 
 #define LOOK_MS	    10
 #define LOOK_FOR_MS 3000 /* postmaster.pid is polled for this long after a start */

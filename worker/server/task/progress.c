@@ -7,7 +7,7 @@
 #include <string.h>
 
 #include "common/core/clock.h"
-#include "common/core/files_msgs.h"
+#include "common/core/ipc/files_msgs.h"
 #include "common/core/log.h"
 #include "common/core/str.h"
 #include "common/model/session_options.h"

@@ -10,7 +10,7 @@
 #include "common/core/str.h"
 #include "common/ext/json.h"
 #include "worker/ha/lease/keeper_state.h"
-#include "worker/postgres/operations/control.h"
+#include "worker/postgres/operations/lifecycle/control.h"
 #include "worker/server/backup/leader_history.h"
 
 #define SKIPPED_MAX 64

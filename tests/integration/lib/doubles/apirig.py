@@ -14,7 +14,7 @@ from basics import util
 def enum(name):
     """Values of an enum of our headers by name: the tests follow the headers."""
     for header in ("shm_layout.h", "ipc_msgs.h", "api_contract.h"):
-        with open(os.path.join(util.ROOT, "common/core", header)) as f:
+        with open(os.path.join(util.ROOT, "common/core/ipc", header)) as f:
             text = re.sub(r"/\*.*?\*/", "", f.read(), flags=re.S)
         m = re.search(r"enum %s \{(.*?)\}" % name, text, flags=re.S)
         if m:

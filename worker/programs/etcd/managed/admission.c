@@ -7,7 +7,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include "common/config/dynamic.h"
+#include "common/config/load/dynamic.h"
 #include "common/core/clock.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"

@@ -9,8 +9,8 @@
 #include <unistd.h>
 
 #include "common/core/file.h"
-#include "common/config/pooler.h"
-#include "common/config/shared.h"
+#include "common/config/sections/pooler.h"
+#include "common/config/load/shared.h"
 #include "common/core/clock.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"

@@ -1,6 +1,6 @@
 /* The registry of a managed cluster: one JSON document in the DCS, changed by compare-and-swap.
  * Each node has a copy in REGISTRY_FILE. Its only secrets are those of a backup repository and a
- * server certificate in "settings", which common/config/shared.h describes; "applied" has the
+ * server certificate in "settings", which common/config/load/shared.h describes; "applied" has the
  * serial of those settings for each node that has reloaded them. pgregent-store and pgregent-setup.
  *
  *   nodes      {NAME: {raft: HOST:PORT, host, postgres: PORT, rest: PORT, key, epoch}}.

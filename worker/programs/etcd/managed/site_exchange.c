@@ -6,7 +6,7 @@
 #include <sys/prctl.h>
 #include <unistd.h>
 
-#include "common/config/dynamic.h"
+#include "common/config/load/dynamic.h"
 #include "common/core/clock.h"
 #include "common/core/str.h"
 #include "common/core/wait.h"

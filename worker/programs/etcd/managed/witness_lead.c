@@ -3,7 +3,7 @@
  * lets it disarm. So the witness leads etcd while fast_failover is on. pgregent-store process. */
 #include <stdio.h>
 
-#include "common/config/fast_failover.h"
+#include "common/config/sections/fast_failover.h"
 #include "common/ext/json.h"
 #include "worker/programs/etcd/managed/managed.h"
 

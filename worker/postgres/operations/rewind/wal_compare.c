@@ -1,0 +1,145 @@
+/* Are our last records the leader's? See wal_compare.h. */
+#include "worker/postgres/operations/rewind/wal_compare.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "common/core/log.h"
+#include "common/core/str.h"
+#include "worker/postgres/operations/rewind/branch.h"
+
+#define LOOK_MS 5000
+
+bool samewal_window(uint32_t timeline, uint32_t segment, uint64_t from, uint64_t to, bool last,
+	struct wal_window *out)
+{
+	if (segment < 1024 * 1024 || from >= to)
+		return false;
+	uint64_t number = (last ? to - 1 : from) / segment;
+	uint64_t first = number * segment, after = first + segment;
+	uint64_t per_file = 0x100000000ull / segment;
+	from = from > first ? from : first;
+	to = to < after ? to : after;
+	if (last && to - from > SAMEWAL_BYTES)
+		from = to - SAMEWAL_BYTES;
+	else if (to - from > SAMEWAL_BYTES)
+		to = from + SAMEWAL_BYTES;
+	out->offset = (int64_t)(from - first);
+	out->length = (int64_t)(to - from);
+	snprintf(out->path, sizeof(out->path), "pg_wal/%08X%08X%08X", timeline,
+		(unsigned)(number / per_file), (unsigned)(number % per_file));
+	return true;
+}
+
+/* What we have there, as PostgreSQL's encode() writes it. False: nothing that could differ. After a
+ * switch of segments the rest of the old one is empty. */
+static bool take_ours(struct seq_same_wal *s)
+{
+	const struct buf *b = &s->co.data;
+	bool any = false;
+	if (!s->co.ok || b->len > SAMEWAL_BYTES)
+		return false;
+	for (size_t i = 0; i < b->len; i++) {
+		snprintf(s->ours + 2 * i, 3, "%02x", (unsigned char)b->data[i]);
+		any |= b->data[i] != 0;
+	}
+	return any;
+}
+
+static void compare(struct seq_same_wal *s)
+{
+	const struct co *co = &s->co;
+	if (!co->ok) {
+		log_debug("could not compare the local WAL with the leader's: %s", co->note);
+		return;
+	}
+	if (PQntuples(co->res) != 1 || PQgetisnull(co->res, 0, 0))
+		return; /* the leader has removed that segment */
+	const char *theirs = PQgetvalue(co->res, 0, 0);
+	if (strlen(theirs) != strlen(s->ours))
+		return;
+	s->result = strcmp(theirs, s->ours) == 0 ? SAMEWAL_SAME : SAMEWAL_OTHER;
+}
+
+static void ask_leader(struct seq_same_wal *s)
+{
+	const char *args[] = { s->path, s->offset, s->length };
+	co_sql(&s->co, &s->p->remote,
+		"SELECT pg_catalog.encode(pg_catalog.pg_read_binary_file($1, $2::bigint, "
+		"$3::bigint, true), 'hex')",
+		args, 3, LOOK_MS);
+}
+
+static bool local_read_failed(const struct co *co)
+{
+	return !co->ok && co->sys_errno != ENOENT;
+}
+
+/* Class 42 is a missing privilege or function, which would be missing at every attempt. */
+static bool leader_read_failed(const struct co *co)
+{
+	return !co->ok && !str_starts(co->sqlstate, "42");
+}
+
+/* Requests the local bytes of this look from that timeline's file. False: there are none. */
+static bool read_ours(struct seq_same_wal *s, uint32_t timeline)
+{
+	struct wal_window w;
+	if ((s->look == 0 && s->begin == 0) ||
+		!samewal_window(timeline, s->segment, s->begin, s->end, s->look == 1, &w))
+		return false;
+	memcpy(s->path, w.path, sizeof(s->path));
+	snprintf(s->offset, sizeof(s->offset), "%" PRId64, w.offset);
+	snprintf(s->length, sizeof(s->length), "%" PRId64, w.length);
+	co_read(&s->co, s->path, w.offset, w.length, LOOK_MS);
+	return true;
+}
+
+/* The segment in which a timeline ends is also stored under the next timeline's ID. A server that
+ * replayed it from there may have anything in the file with the old ID. */
+static uint32_t owner_of_segment(const struct seq_same_wal *s)
+{
+	uint64_t lsn = s->look == 1 ? s->end - 1 : s->begin;
+	uint64_t last_byte = (lsn / s->segment + 1) * s->segment - 1;
+	return (uint32_t)branch_timeline_at(s->history, s->latest_timeline, last_byte);
+}
+
+void seq_same_wal_step(struct co *co)
+{
+	struct seq_same_wal *s = (struct seq_same_wal *)co;
+	CO_BEGIN(co);
+	s->result = SAMEWAL_UNKNOWN;
+	for (s->look = 0; s->look < 2 && s->result != SAMEWAL_OTHER; s->look++) {
+		s->result = SAMEWAL_UNKNOWN; /* the end decides */
+		if (!read_ours(s, s->timeline))
+			continue;
+		CO_WAIT(co);
+		if (local_read_failed(co))
+			CO_RETURN(co, false, "%s: %s", s->path, co->note);
+		if (!take_ours(s))
+			continue;
+		ask_leader(s);
+		CO_WAIT(co);
+		if (leader_read_failed(co))
+			CO_RETURN(co, false, "%s", co->note);
+		compare(s);
+		if (s->result != SAMEWAL_OTHER || owner_of_segment(s) <= s->timeline ||
+			!read_ours(s, owner_of_segment(s)))
+			continue;
+		CO_WAIT(co);
+		if (local_read_failed(co))
+			CO_RETURN(co, false, "%s: %s", s->path, co->note);
+		if (co->ok && s->in_recovery && !s->wrote_end) {
+			s->result = SAMEWAL_UNKNOWN;
+			continue;
+		}
+		ask_leader(s);
+		CO_WAIT(co);
+		if (leader_read_failed(co))
+			CO_RETURN(co, false, "%s", co->note);
+		compare(s);
+	}
+	CO_END(co);
+}
