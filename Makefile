@@ -175,7 +175,7 @@ demo: ## three members on loopback until Ctrl-C; STORE=consul for another DCS
 	@conf/demo/demo.sh
 
 # Made of what the programs say with --help, and of docs/.
-$(B)/man/pgregent.8: $(PROGRAMS) conf/packaging/manual.sh conf/packaging/manual.awk README.md $(wildcard docs/*.md)
+$(B)/man/pgregent.8: $(PROGRAMS) conf/packaging/manual.sh conf/packaging/manual.awk README.md $(wildcard docs/*/*.md)
 	@echo "  MAN $(@D)"
 	@conf/packaging/manual.sh $(B) $(@D)
 
@@ -185,7 +185,7 @@ install-programs: all
 	install -m 755 $(filter $(B)/pgregent-%,$(PROGRAMS)) $(DESTDIR)$(PREFIX)/lib/pgregent/
 	for name in patronictl patroni_barman patroni_wale_restore patroni_aws; do ln -sf pgregentctl $(DESTDIR)$(PREFIX)/bin/$$name; done
 
-# docs/install.md describes the variables.
+# docs/reference/install.md describes the variables.
 SYSCONFDIR ?= /etc
 UNITDIR    ?= $(PREFIX)/lib/systemd/system
 ZSHDIR     ?= $(PREFIX)/share/zsh/site-functions

@@ -1,5 +1,5 @@
-/* The routes of the web page's login (docs/web-page.md). A secret is only ever in a header or a
- * body, and never in a request's target or in the log. Api process. */
+/* The routes of the web page's login (docs/reference/web-page.md). A secret is only ever in a
+ * header or a body, and never in a request's target or in the log. Api process. */
 #pragma once
 
 struct api;

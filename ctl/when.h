@@ -1,5 +1,5 @@
-/* Points in time as users type or paste them: the one reader of all commands. docs/commands.md
- * lists the forms. Part of pgregentctl. */
+/* Points in time as users type or paste them: the one reader of all commands.
+ * docs/reference/commands.md lists the forms. Part of pgregentctl. */
 #pragma once
 #include <stdbool.h>
 #include <stddef.h>

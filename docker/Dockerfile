@@ -1,4 +1,4 @@
-# pgregent and PostgreSQL; docs/container.md tells how it is configured.
+# pgregent and PostgreSQL; docs/by-hand/container.md tells how it is configured.
 #   docker build -f docker/Dockerfile -t pgregent .
 # PG_MAJOR: a version that Debian has (15 in Debian 12), else it comes from the repository of the PostgreSQL project.
 # PG_NEXT: a second, newer major version, for pgregentctl pg-upgrade.

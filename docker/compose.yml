@@ -1,6 +1,6 @@
 # A cluster to try out, with one command from the top directory: docker compose -f docker/compose.yml up -d
 # Writes: port 5000, reads: port 5001, who is up: http://127.0.0.1:7000. Variants beside this file, laid over it with a second -f:
-# compose.sync.yml, compose.standby.yml, compose.pgbouncer.yml. docs/container.md tells more.
+# compose.sync.yml, compose.standby.yml, compose.pgbouncer.yml. docs/by-hand/container.md tells more.
 # A switchover under load, without an error: docker compose -f docker/compose.yml exec -T node1 bash <conf/demo/switchover.sh
 x-etcd: &etcd
   image: pgregent-etcd

@@ -144,7 +144,7 @@ pages: $(PAGES)
 deps: $(PAGES) ## check includes, libraries and calls against the layers
 	@PAGES="$(PAGES)" tests/lint/layers.sh
 docs: $(PAGES) ## rewrite the pages of the manual that are generated from the code
-	@set -e; for p in $(PAGES); do name=$${p##*/}; $$p >docs/$${name%_page}.md; done
+	@set -e; for p in $(PAGES); do name=$${p##*/}; $$p >docs/reference/$${name%_page}.md; done
 
 .PHONY: deps-install integration-released test unit unit-run unit-bins integration-bins integration-debs integration-versions sim-bin sim sim-run sim-long sim-nightly sim-mutations integration fuzz lint deps docs
 

@@ -248,7 +248,7 @@ const struct schema_row schema_rows[] = {
 	SOME(DCS ".standby_cluster.port", ANY, .check = check_port_list, ABOUT(RELOAD, "its port", .values = "port, or one for each host with commas: `5432,5433`", .by_default = DEFAULT_AS_TEXT(DEFAULT_STANDBY_CLUSTER_PORT))),
 	SOME(DCS ".standby_cluster.restore_command", TEXT, ABOUT(RELOAD, "fetches WAL from an archive")),
 	OPT(DCS ".standby_cluster.primary_slot_name", TEXT, ABOUT(RELOAD, "replication slot there; it has to exist")),
-	ALSO(DCS ".standby_cluster.rebuild", MAP, ABOUT(RELOAD, "the order of [`pgregentctl reinit --from-remote`](standby-clusters.md#build-it-again)", .values = "set by that command")),
+	ALSO(DCS ".standby_cluster.rebuild", MAP, ABOUT(RELOAD, "the order of [`pgregentctl reinit --from-remote`](../by-hand/standby-clusters.md#build-it-again)", .values = "set by that command")),
 	OPT(DCS ".standby_cluster.create_replica_methods", TEXTS, ABOUT(NEXT, "how the first member of this cluster gets its base backup", .by_default = "`[basebackup]`")),
 	OPT(DCS ".standby_cluster.archive_cleanup_command", TEXT, ABOUT(RELOAD, "removes what is no longer needed there")),
 	OPT(DCS ".standby_cluster.recovery_min_apply_delay", TEXT, ABOUT(RELOAD, "the standby leader stays that far behind")),
@@ -269,7 +269,7 @@ const struct schema_row schema_rows[] = {
 	ALSO(DCS ".pause_enforce", BOOL, ABOUT(RELOAD, "the lease is enforced in maintenance mode, too")),
 	ALSO(DCS ".major_versions", MAP, ABOUT(RELOAD, "PostgreSQL's major version for each system identifier, so that a new replica gets the right programs after `pgregentctl reinit --from-remote`", .values = "set by that command")),
 	ALSO(DCS ".stopped_cluster", SECTION),
-	ALSO(DCS ".stopped_cluster.since", TEXT, ABOUT(RELOAD, "the cluster [is stopped](operate.md#stopping-postgresql): `pgregentctl stop` and `start` set the section", .values = "the time of the stop")),
+	ALSO(DCS ".stopped_cluster.since", TEXT, ABOUT(RELOAD, "the cluster [is stopped](routine-tasks.md#stopping-postgresql): `pgregentctl stop` and `start` set the section", .values = "the time of the stop")),
 	ALSO(DCS ".stopped_cluster.leader", TEXT, ABOUT(RELOAD, "the member that led then, and leads again after the start")),
 	ALSO(DCS ".stopped_members", SECTION),
 	ALSO(DCS ".stopped_members.*", TEXT, ABOUT(RELOAD, "PostgreSQL of the member with this name is stopped by `pgregentctl stop`", .values = "the time of the stop")),
@@ -352,7 +352,7 @@ const struct schema_row schema_rows[] = {
 	REQ("raft.partner_addrs", ANY, .check = check_partners, ABOUT(RELOAD, "`self_addr` of all other nodes, the witness as well", .values = "list of HOST:PORT, or a text with commas")),
 	OPT("raft.data_dir", TEXT, ABOUT(AGENT, "the data and the certificates of the embedded etcd", .values = "directory", .by_default = "the working directory")),
 	OPT("raft.password", TEXT, ABOUT(RELOAD, "the same on all nodes: any node that has it can join, read and write. Needed unless all addresses are loopback", .values = "12 characters or more")),
-	OPT("raft.managed", BOOL, ABOUT(AGENT, "written by `pgregent init` and `join`: the partners are read from the DCS, and the node issues its own certificates ([nodes.md](nodes.md)). It replaces `partner_addrs` and `password`")),
+	OPT("raft.managed", BOOL, ABOUT(AGENT, "written by `pgregent init` and `join`: the partners are read from the DCS, and the node issues its own certificates ([Adding and removing nodes](nodes.md)). It replaces `partner_addrs` and `password`")),
 	OPT("raft.certificate_lifetime", NUMBER, .unit = "s", .min = CERTIFICATE_MIN_S, .max = CERTIFICATE_MAX_S, ABOUT(RELOAD, "with `managed`: how long this node's certificates are valid. They are renewed after half of that time", .by_default = DEFAULT_AS_TEXT(CERTIFICATE_DEFAULT_DAYS) "d")),
 	OPT("raft.names", ANY, .check = check_host_names, ABOUT(RELOAD, "with `managed`: further host names and addresses in this node's certificates for PostgreSQL, the pooler and the REST API", .values = "list, or a text with commas")),
 	ALSO("raft.overridden", TEXT, .old = true), /* set by shared_apply() */
@@ -382,7 +382,7 @@ const struct schema_row schema_rows[] = {
 	ALSO("zookeeper.exhibitor", MAP, .old = true),
 
 	OPT("citus", SECTION),
-	REQ("citus.database", TEXT, ABOUT(AGENT, "the database that has the [Citus](citus.md) extension; the same on all members")),
+	REQ("citus.database", TEXT, ABOUT(AGENT, "the database that has the [Citus](../by-hand/citus.md) extension; the same on all members")),
 	REQ("citus.group", INT, ABOUT(AGENT, "the Citus group of this member: 0 for the coordinator, any other number for a worker")),
 
 	REQ("postgresql", SECTION),

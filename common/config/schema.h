@@ -42,7 +42,7 @@ enum about_when {
 	ABOUT_NEVER,	  /* accepted, without effect here */
 };
 
-/* What docs/settings.md prints about a setting. */
+/* What docs/reference/settings.md prints about a setting. */
 struct about {
 	enum about_when when;
 	const char *says;	/* "": the setting is only named, below the table of its section */

@@ -1,5 +1,5 @@
 /* Which WAL files belong to the history that the holders of the leader key wrote. The archive takes
- * no others, and a standby fetches no others (docs/backup.md). Pure. */
+ * no others, and a standby fetches no others (docs/reference/backup.md). Pure. */
 #pragma once
 #include <stdbool.h>
 #include <stdint.h>

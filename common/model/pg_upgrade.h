@@ -1,5 +1,5 @@
 /* A major upgrade of PostgreSQL as the DCS key /pg_upgrade describes it, and what a member knows of
- * its own part. docs/major-upgrade.md explains the phases. Every change of the key is a
+ * its own part. docs/reference/major-upgrade.md explains the phases. Every change of the key is a
  * compare-and-swap, so two members never take it in different directions. */
 #pragma once
 #include <stdbool.h>

@@ -1,5 +1,6 @@
 /* A restore of the whole cluster as the DCS key /restore describes it, and what a member knows of
- * its own part. docs/restore.md explains the phases. Every change of the key is a compare-and-swap.
+ * its own part. docs/reference/restore.md explains the phases. Every change of the key is a
+ * compare-and-swap.
  *
  * The restored data has the system identifier of the data that it replaces. The two are told apart
  * by the timeline ID, which a restore takes above all others, and by RESTORE_MARK_FILE. */

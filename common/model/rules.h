@@ -1,6 +1,6 @@
 /* The rules by which members decide, and the promises that these keep. One table (rules.def) gives
- * the names in the log, what they mean, and the page docs/rules.md. Worker, files, api and
- * pgregentctl use it. */
+ * the names in the log, what they mean, and the page docs/reference/rules.md. Worker, files, api
+ * and pgregentctl use it. */
 #pragma once
 #include <stdbool.h>
 

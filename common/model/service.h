@@ -1,4 +1,5 @@
-/* What the service checks (docs/service-checks.md) have found, as far as the HA rules need it. */
+/* What the service checks (docs/reference/service-checks.md) have found, as far as the HA rules
+ * need it. */
 #pragma once
 #include <stdbool.h>
 #include <stdint.h>

@@ -1,5 +1,6 @@
 /* The startup options of our own sessions. The owner of a database may set most settings for it,
- * with ALTER DATABASE, and a startup option takes precedence over that. See docs/security.md. */
+ * with ALTER DATABASE, and a startup option takes precedence over that. See
+ * docs/reference/security.md. */
 #pragma once
 
 /* For every session. With the owner's search_path, our statements would call the owner's functions

@@ -1,5 +1,6 @@
 /* The catalogue of events and conditions (events.def, conditions.def). The log, pgregentctl, the
- * metrics, the web page and docs/events.md all take their names and texts from it. No I/O. */
+ * metrics, the web page and docs/reference/events.md all take their names and texts from it. No
+ * I/O. */
 #pragma once
 #include <stdbool.h>
 #include <stdint.h>

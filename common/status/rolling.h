@@ -1,4 +1,5 @@
-/* What pgregentctl and the members agree on for POST /pgregent/rolling-restart (docs/rest-api.md).
+/* What pgregentctl and the members agree on for POST /pgregent/rolling-restart
+ * (docs/reference/rest-api.md).
  */
 #pragma once
 #include "common/model/operation_lock.h"

@@ -1,5 +1,5 @@
-/* The status document of GET /pgregent/status and pgregentctl status (docs/rest-api.md). It is
- * built from the DCS, completed with the reports of members, and then assessed. No I/O. */
+/* The status document of GET /pgregent/status and pgregentctl status (docs/reference/rest-api.md).
+ * It is built from the DCS, completed with the reports of members, and then assessed. No I/O. */
 #pragma once
 #include <jansson.h>
 

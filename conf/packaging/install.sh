@@ -42,8 +42,7 @@ done
 put conf/packaging/completion.bash "$share/bash-completion/completions" pgregentctl
 put conf/packaging/completion.zsh "$DESTDIR$ZSHDIR" _pgregentctl
 for page in README.md CHANGELOG.md CONTRIBUTING.md; do put "$page" "$share/doc/pgregent"; done
-for page in docs/*.md docs/*.png; do put "$page" "$share/doc/pgregent/docs"; done
-for picture in docs/images/*.svg; do put "$picture" "$share/doc/pgregent/docs/images"; done
+for page in docs/*.md docs/*/*; do put "$page" "$share/doc/pgregent/${page%/*}"; done
 # The examples that the manual names, where it says.
 for file in conf/haproxy.cfg conf/keepalived.conf conf/pgbouncer.ini conf/pgregent.yml.sample conf/grafana/* conf/prometheus/* \
 	docker/kubernetes/*; do

@@ -36,7 +36,7 @@ help() {
 		help pgregent "$command" | roff command
 	done
 	echo .SH THE SERVICE
-	section "$here/../../docs/install.md" "The service" | roff page
+	section "$here/../../docs/reference/install.md" "The service" | roff page
 	see_also '\fBpgregentctl\fR(1), \fBpgregent.yml\fR(5)'
 } >"$out/pgregent.8"
 
@@ -53,9 +53,9 @@ help() {
 {
 	head_of pgregent.yml 5 "configuration of pgregent"
 	echo .SH DESCRIPTION
-	sed -n '/^pgregent reads/,/^$/p' "$here/../../docs/configuration.md" | roff page
-	sed -n '/^## /,$p' "$here/../../docs/settings.md" | roff page
+	sed -n '/^pgregent reads/,/^$/p' "$here/../../docs/reference/configuration.md" | roff page
+	sed -n '/^## /,$p' "$here/../../docs/reference/settings.md" | roff page
 	echo .SH CHECK A FILE
-	section "$here/../../docs/configuration.md" "Check a file" | roff page
+	section "$here/../../docs/reference/configuration.md" "Check a file" | roff page
 	see_also '\fBpgregent\fR(8), \fBpgregentctl\fR(1)'
 } >"$out/pgregent.yml.5"

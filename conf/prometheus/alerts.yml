@@ -1,4 +1,4 @@
-# What to do about each: docs/monitoring.md. The numbers fit ttl 30 and a scrape every 10 s; alerts-test.yml tries them all.
+# What to do about each: docs/reference/monitoring.md. The numbers fit ttl 30 and a scrape every 10 s; alerts-test.yml tries them all.
 groups:
   - name: pgregent
     rules:
@@ -52,7 +52,7 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}: clients wait at the pooler's {{ $labels.pool }} port on {{ $labels.name }}"
 
-      # The member judges by the space left and the fill rate: docs/disk-space.md.
+      # The member judges by the space left and the fill rate: docs/reference/disk-space.md.
       - alert: PgregentWalVolumeLow
         expr: pgregent_wal_volume_low == 1
         for: 1m

@@ -10,8 +10,8 @@ FRONT_PAGE = "index.md"
 CONTENTS = "contents.md"
 # These follow the first paragraph of the front page.
 ENTRANCES = f"""
-[Set up a cluster](init.md){{.md-button .md-button--primary}}
-[Migrate from Patroni](migrate.md){{.md-button}}
+[Set up a cluster](reference/init.md){{.md-button .md-button--primary}}
+[Migrate from Patroni](by-hand/migrate.md){{.md-button}}
 [All pages]({CONTENTS}){{.md-button}}
 
 ![Three nodes with their ports](images/nodes.svg)
@@ -22,12 +22,16 @@ def anchor(heading: str, separator: str) -> str:
     return re.sub(r"[^\w\- ]", "", heading.lower()).replace(" ", separator)
 
 
+def pages_of(text: str) -> list[dict[str, Any]]:
+    return [{title: path} for title, path in re.findall(r"^(?:-|\d+\.) \[(.+?)\]\((.+?)\)", text, re.MULTILINE)]
+
+
 def on_config(config: Any) -> Any:
     """The navigation is the index, so that each page is listed in one place."""
     config["nav"] = [{"Home": FRONT_PAGE}, {"All pages": CONTENTS}]
     for section in (ROOT / "docs/README.md").read_text().split("\n## ")[1:]:
-        pages = re.findall(r"^- \[(.+?)\]\((.+?)\)", section, re.MULTILINE)
-        config["nav"].append({section.splitlines()[0]: [{title: path} for title, path in pages]})
+        own, *groups = section.split("\n### ")
+        config["nav"].append({own.splitlines()[0]: pages_of(own) + [{group.splitlines()[0]: pages_of(group)} for group in groups]})
     config["mdx_configs"].setdefault("toc", {})["slugify"] = anchor
     return config
 
@@ -49,19 +53,14 @@ def front_page(readme: str) -> str:
     return "\n\n".join((title, introduction, ENTRANCES, rest))
 
 
-def titled(link: re.Match[str]) -> str:
-    title = (ROOT / "docs" / link[1]).read_text().splitlines()[0].removeprefix("# ")
-    return f"[{title}]({link[1]}"
-
-
 def on_page_markdown(markdown: str, page: Any, **_: Any) -> str:
     if page.file.src_path == FRONT_PAGE:
         markdown = front_page(markdown)
-    markdown = markdown.replace("](README.md", f"]({CONTENTS}")
-    # A link that shows a file name shows the page's title instead.
-    markdown = re.sub(r"\[([\w-]+\.md)\]\(\1", titled, markdown)
+    up = "../" * page.file.src_path.count("/")
+    markdown = markdown.replace(f"]({up}README.md", f"]({up}{CONTENTS}")
     # Files outside of docs/ are not on the site, so a link to one becomes its path in the source.
-    return re.sub(r"\[([^\]]+)\]\(\.\./([^)#]+)[^)]*\)", lambda link: f"`{link[2]}`" if link[1] in link[2] else f"{link[1]} (`{link[2]}`)", markdown)
+    outside = r"\[([^\]]+)\]\(" + re.escape(up + "../") + r"([^)#]+)[^)]*\)"
+    return re.sub(outside, lambda link: f"`{link[2]}`" if link[1] in link[2] else f"{link[1]} (`{link[2]}`)", markdown)
 
 
 def mark_grid(table: re.Match[str]) -> str:

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # shellcheck disable=SC2034 # for those who source this
-# Sourced by what make deb-test runs in a system where pgregent is installed: members of one cluster, made and started as docs/install.md
+# Sourced by what make deb-test runs in a system where pgregent is installed: members of one cluster, made and started as docs/reference/install.md
 # says it, by systemd where it runs. $major is the version of PostgreSQL there.
 # A list and no function: so $! is the number of the program that runs in the background.
 as_postgres=(setpriv --reuid=postgres --regid=postgres --init-groups)

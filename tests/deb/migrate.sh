@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # shellcheck disable=SC2154 # count.sh and cluster.sh set them
-# From Debian's patroni.service to pgregent and back, as docs/install.md and docs/migrate.md say it, with the configuration that Debian's own
+# From Debian's patroni.service to pgregent and back, as docs/reference/install.md and docs/by-hand/migrate.md say it, with the configuration that Debian's own
 # tool writes.
 . /debs/count.sh
 . /debs/cluster.sh

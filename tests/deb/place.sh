@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # shellcheck disable=SC2154 # count.sh and cluster.sh set them
-# The main job with what was installed, and with nothing else: a node with a store of its own is set up as docs/install.md says it, listed,
+# The main job with what was installed, and with nothing else: a node with a store of its own is set up as docs/reference/install.md says it, listed,
 # changed and stopped. usage: place.sh PREFIX, below which all programs have to be. Each step has a bound.
 . /debs/count.sh
 . /debs/cluster.sh

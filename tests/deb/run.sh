@@ -143,11 +143,11 @@ if chosen hosts; then
 	three_hosts
 fi
 if chosen places; then
-	# A git URL, and then what docs/install.md has to be typed in a clean Debian; optimizing would take most of the time.
-	from_source=$(awk '/^## / { here = /From source/ } here && /^    / { print; found = 1 } here && found && /^$/ { exit }' docs/install.md)
-	need "docs/install.md does not say how to build" grep -q 'make install' <<<"$from_source"
-	libraries=$(tr '\n' ' ' <docs/install.md | sed -n 's/.*needs the libraries without `-dev`: `\([^`]*\)`.*/\1/p')
-	need "docs/install.md does not name the libraries" grep -q libpq5 <<<"$libraries"
+	# A git URL, and then what docs/reference/install.md has to be typed in a clean Debian; optimizing would take most of the time.
+	from_source=$(awk '/^## / { here = /From source/ } here && /^    / { print; found = 1 } here && found && /^$/ { exit }' docs/reference/install.md)
+	need "docs/reference/install.md does not say how to build" grep -q 'make install' <<<"$from_source"
+	libraries=$(tr '\n' ' ' <docs/reference/install.md | sed -n 's/.*needs the libraries without `-dev`: `\([^`]*\)`.*/\1/p')
+	need "docs/reference/install.md does not name the libraries" grep -q libpq5 <<<"$libraries"
 	need "no copy of the clean system can be made" fresh
 	need "git is not installed here" tests/deps-install.sh git
 	need "no repository can be made of the tree" offer_source

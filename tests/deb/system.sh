@@ -12,7 +12,7 @@ make_base() { # directory: gets this machine's release of Debian from the mirror
 	debootstrap --variant=minbase "$suite" "$1" "$mirror" && quiet_installation "$1" || return 1
 	# Whoever loses power here makes it anew.
 	echo force-unsafe-io >"$1/etc/dpkg/dpkg.cfg.d/deb-test"
-	# The settings of docs/install.md, so that PostgreSQL's package makes no server of its own.
+	# The settings of docs/reference/install.md, so that PostgreSQL's package makes no server of its own.
 	root=$1 install_there postgresql-common && sed -i 's/^#*create_main_cluster.*/create_main_cluster = false/' "$1/etc/postgresql-common/createcluster.conf" &&
 		root=$1 install_there postgresql etcd-server etcd-client systemd systemd-sysv
 }

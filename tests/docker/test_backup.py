@@ -1,4 +1,4 @@
-"""Backups and clones, with the variables of docs/container.md."""
+"""Backups and clones, with the variables of docs/by-hand/container.md."""
 import pytest
 
 import rig

@@ -1,4 +1,4 @@
-"""pgregentctl pg-upgrade in containers of an image with two major versions, as docs/major-upgrade.md describes it."""
+"""pgregentctl pg-upgrade in containers of an image with two major versions, as docs/reference/major-upgrade.md describes it."""
 import contextlib
 import os
 

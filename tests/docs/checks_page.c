@@ -1,4 +1,4 @@
-/* Prints docs/checks.md from common/status/checks.def. */
+/* Prints docs/reference/checks.md from common/status/checks.def. */
 #include <stdio.h>
 
 int main(void)

@@ -1,4 +1,4 @@
-/* Prints docs/events.md from the catalogue of events and conditions (make docs). */
+/* Prints docs/reference/events.md from the catalogue of events and conditions (make docs). */
 #include <stdio.h>
 
 #include "common/status/catalogue.h"
@@ -8,7 +8,8 @@ static const char intro[] =
 	"\n"
 	"A *condition* is something that is wrong or awaited, and has a time at which it began. "
 	"An\n"
-	"*event* is something that happened. [diagnose.md](diagnose.md) shows the commands that\n"
+	"*event* is something that happened. [Finding the cause of an incident](diagnose.md) shows "
+	"the commands that\n"
 	"report them. The names are stable, so scripts and alerts should match names, not "
 	"messages.\n"
 	"The log has them as `condition=NAME` and `event=NAME`.\n"

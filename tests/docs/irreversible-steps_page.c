@@ -1,4 +1,4 @@
-/* Prints docs/irreversible-steps.md from common/model/irreversible.def. */
+/* Prints docs/reference/irreversible-steps.md from common/model/irreversible.def. */
 #include <stdio.h>
 
 #include "common/model/evidence.h"

@@ -1,4 +1,4 @@
-/* Prints docs/rules.md from the table of rules (make docs). */
+/* Prints docs/reference/rules.md from the table of rules (make docs). */
 #include <stdio.h>
 #include <string.h>
 
@@ -15,8 +15,8 @@ static const char intro[] =
 	"how long the key stays valid without a renewal. `/sync`, `/failsafe`, `/history` and\n"
 	"similar names are other keys of the cluster in the DCS. *Maintenance mode* begins with\n"
 	"`pgregentctl pause`. *Quorum mode* is `synchronous_mode: quorum`, and *strict mode* is\n"
-	"`synchronous_mode_strict`. [concepts.md](concepts.md) defines the other terms, and\n"
-	"[operate.md](operate.md) explains the commands.\n"
+	"`synchronous_mode_strict`. [Concepts](concepts.md) defines the other terms, and\n"
+	"[Operating a cluster](routine-tasks.md) explains the commands.\n"
 	"\n"
 	"Numbered rules and rules with the letters A to O correspond to Patroni's decisions.\n"
 	"Rules with X exist only in pgregent. A name in *italics* is a condition within other\n"
@@ -30,7 +30,7 @@ static const char promises[] =
 	"# Promises\n"
 	"\n"
 	"These guarantees describe what holds when processes die, hang or lose the network.\n"
-	"They have exceptions, which [guarantees.md](guarantees.md) lists.\n"
+	"They have exceptions, which [Guarantees and their exceptions](guarantees.md) lists.\n"
 	"The simulator (`tests/sim`) checks most of them after each simulated event and names\n"
 	"any that is violated. Those that start with `world_` are checked by a state search\n"
 	"over the processes of one node (`tests/unit/guard/README.md`).\n";

@@ -1,4 +1,4 @@
-/* Prints docs/settings.md from the table of settings. */
+/* Prints docs/reference/settings.md from the table of settings. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -18,20 +18,20 @@ struct section {
 	{                                                                                          \
 		.prefix = (p), .title = (t), __VA_ARGS__                                           \
 	}
-#define STORE(name) "More on this store: [store-" name ".md](store-" name ".md)."
+#define STORE(name) "See [the page of this DCS](" name ".md)."
 static const struct section sections[] = {
 	SECTION("log.", "log"),
 	SECTION("restapi.", "restapi"),
 	SECTION("ctl.", "ctl",
 		.says = "Of `pgregentctl`, and of the agents when they ask each other."),
-	SECTION("consul.", "consul", .says = STORE("consul")),
+	SECTION("consul.", "consul", .says = STORE("../by-hand/consul")),
 	SECTION("etcd3.", "etcd, etcd3",
 		.says = "One of `host`, `hosts`, `url`, `proxy` and `srv` is needed. More on "
-			"these stores: [store-etcd.md](store-etcd.md)."),
-	SECTION("exhibitor.", "exhibitor", .says = STORE("zookeeper")),
-	SECTION("kubernetes.", "kubernetes", .says = STORE("kubernetes")),
-	SECTION("raft.", "raft", .says = STORE("raft")),
-	SECTION("zookeeper.", "zookeeper", .says = STORE("zookeeper")),
+			"these stores: [etcd (sections `etcd3` and `etcd`)](../by-hand/etcd.md)."),
+	SECTION("exhibitor.", "exhibitor", .says = STORE("../by-hand/zookeeper")),
+	SECTION("kubernetes.", "kubernetes", .says = STORE("../by-hand/kubernetes")),
+	SECTION("raft.", "raft", .says = STORE("embedded-etcd")),
+	SECTION("zookeeper.", "zookeeper", .says = STORE("../by-hand/zookeeper")),
 	SECTION(SHARED, "Dynamic configuration",
 		.says = "Below `bootstrap.dcs` for a new cluster; afterwards `pgregentctl "
 			"edit-config` changes it for all members."),
@@ -46,9 +46,9 @@ static const struct section sections[] = {
 			"`parameters` are merged\nby name. What is said of `_primary` holds for "
 			"`_replica` and `_standby_leader`, too."),
 	SECTION("postgresql.", "postgresql, in the file alone"),
-	SECTION("vip.", "vip", .says = "See [virtual-ip.md](virtual-ip.md)."),
-	SECTION("pooler.", "pooler", .says = "See [pooler.md](pooler.md)."),
-	SECTION("backup.", "backup", .says = "See [backup.md](backup.md)."),
+	SECTION("vip.", "vip", .says = "See [The virtual IP](virtual-ip.md)."),
+	SECTION("pooler.", "pooler", .says = "See [The pooler](pooler.md)."),
+	SECTION("backup.", "backup", .says = "See [Backups](backup.md)."),
 	SECTION("watchdog.", "watchdog"),
 	SECTION("tags.", "tags", .says = "Other keys are yours; all are published in the DCS."),
 	SECTION("", "The member"),
@@ -183,7 +183,7 @@ int main(void)
 {
 	puts("# Settings\n\nEvery key of the configuration file, and when a change of it takes "
 	     "effect. Printed from the code by "
-	     "`make docs`. How files are\nread and checked: [configuration.md](configuration.md).");
+	     "`make docs`. How files are\nread and checked: [Configuration](configuration.md).");
 	print_section(&sections[ARRAY_LEN(sections) - 1]);
 	for (unsigned i = 0; i + 1 < ARRAY_LEN(sections); i++)
 		print_section(&sections[i]);

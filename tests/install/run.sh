@@ -35,7 +35,7 @@ expected+=" usr/share/doc/pgregent/README.md usr/share/man/man1/pgregentctl.1"
 expected+=" usr/share/man/man5/pgregent.yml.5 usr/share/man/man8/pgregent.8 usr/share/zsh/site-functions/_pgregentctl"
 check "found \"$others\", expected \"$expected\"" [ "$others" = "$expected" ]
 check "pages of docs/ are missing" [ "$(find "$dest/usr/share/doc/pgregent/docs" -name '*.md' | wc -l)" -eq "$(tests/run/source-files.sh 'docs/*.md' | wc -l)" ]
-named=$(cd "$dest/usr/share/doc/pgregent" && grep -hoE '(`|\]\(\.\./)(conf/|docker/kubernetes)[^)` ]*' docs/*.md | sed -E 's,^(`|\]\(\.\./),,' | sort -u)
+named=$(cd "$dest/usr/share/doc/pgregent" && grep -hoE '(`|\]\(\.\./\.\./)(conf/|docker/kubernetes)[^)` ]*' docs/*/*.md | sed -E 's,^(`|\]\(\.\./\.\./),,' | sort -u)
 check "the manual names no examples" [ "$(wc -l <<<"$named")" -ge 8 ]
 for file in $named; do
 	check "the manual names $file, which is not installed" [ -e "$dest/usr/share/doc/pgregent/$file" ]
@@ -63,7 +63,7 @@ check "pgregent@.service does not start the installed program" grep -qx 'ExecSta
 man=$dest/usr/share/man
 commands=$("$dest/usr/bin/pgregentctl" --help | sed -n '/^Commands:/,/^$/s/^  \([a-z-]*\) .*/\1/p')
 check "pgregentctl(1) lacks a command" [ "$(grep -c '^\.SH' "$man/man1/pgregentctl.1")" -eq $(($(wc -w <<<"$commands") + 5)) ]
-check "pgregent.yml(5) lacks a key" [ "$(grep -c '^\\fB\\fB.*in force: ' "$man/man5/pgregent.yml.5")" -eq "$(grep -c '^| `' docs/settings.md)" ]
+check "pgregent.yml(5) lacks a key" [ "$(grep -c '^\\fB\\fB.*in force: ' "$man/man5/pgregent.yml.5")" -eq "$(grep -c '^| `' docs/reference/settings.md)" ]
 check "pgregent(8) lacks an option" grep -q 'validate\\-config' "$man/man8/pgregent.8"
 if command -v groff >/dev/null; then
 	for page in "$man"/man?/*; do

@@ -174,8 +174,8 @@ bad=$((bad + $?))
 # Pages that are printed from the code are what it prints.
 for page in ${PAGES:-build/release/tests/docs/*_page}; do
 	name=${page##*/}
-	if ! "$page" | diff -q "docs/${name%_page}.md" - >/dev/null; then
-		echo "docs/${name%_page}.md is not what the code prints: make docs"
+	if ! "$page" | diff -q "docs/reference/${name%_page}.md" - >/dev/null; then
+		echo "docs/reference/${name%_page}.md is not what the code prints: make docs"
 		bad=$((bad + 1))
 	fi
 done
@@ -190,7 +190,7 @@ while read -r guarantee; do
 	grep -qE "^[a-z].* $guarantee( |$)" tests/integration/quick.txt && continue
 	echo "no test of tests/integration/quick.txt checks the guarantee $guarantee"
 	bad=$((bad + 1))
-done < <(sed -nE 's/^\| \*\*([SV][0-9]+)\*\*.*/\1/p' docs/rules.md)
+done < <(sed -nE 's/^\| \*\*([SV][0-9]+)\*\*.*/\1/p' docs/reference/rules.md)
 # Names of rules in comments, in the directories that have no other ones any more.
 tests/lint/rule_names.py api common conf ctl supervisor tests worker
 bad=$((bad + $?))

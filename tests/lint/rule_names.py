@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Part of make deps: whoever finds a name like X45 in a comment, or behind `rule=` in a log, can look it up in docs/rules.md, and
+"""Part of make deps: whoever finds a name like X45 in a comment, or behind `rule=` in a log, can look it up in docs/reference/rules.md, and
 no comment points to a page that is not in docs/. Comments of C, shell and Python are looked at, in the directories given."""
 import io
 import os
@@ -8,7 +8,7 @@ import subprocess
 import sys
 import tokenize
 
-PAGE = "docs/rules.md"
+PAGE = "docs/reference/rules.md"
 # Names of other things that look like rules.
 OTHERS = {"EC2", "MD5", "RC2", "RC4", "C11", "C17", "X509", "RS256", "ES256", "UTF8", "E402", "F401", "F811", "W503", "B64", "I64", "O2"}
 LABEL = re.compile(r"\b(?:[A-Z]{1,2}\d{1,3}[a-z]?|[A-Z]-[A-Z]|I-[ab])\b")

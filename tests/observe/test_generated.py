@@ -35,7 +35,7 @@ def wait_balanced(machines, balancer, leader):
 
 
 def install(node, monitor):
-    """The commands of docs/monitoring.md. No file is edited."""
+    """The commands of docs/reference/monitoring.md. No file is edited."""
     for directory in ("haproxy", "prometheus"):
         os.makedirs(f"{monitor.disk}/etc/{directory}", exist_ok=True)
     for what, path in (("prometheus", "prometheus/prometheus.yml"), ("alerts", "prometheus/pgregent-alerts.yml"), ("ca", "prometheus/main-ca.crt"),

@@ -1,5 +1,6 @@
-/* The ordered table of HA rules, and ha_step(), which runs it. docs/rules.md describes each rule,
- * and docs/design.md each subfolder. Nothing in worker/ha does I/O or reads a clock. */
+/* The ordered table of HA rules, and ha_step(), which runs it. docs/reference/rules.md describes
+ * each rule, and docs/reference/design.md each subfolder. Nothing in worker/ha does I/O or reads a
+ * clock. */
 #include "worker/ha/bootstrap/bootstrap.h"
 #include "worker/ha/cluster_ops/driver.h"
 #include "worker/ha/cycle_end.h"
@@ -37,7 +38,7 @@ static void pause_changed(struct step *s)
 		rewind_trigger(s);
 }
 
-/* The rules run in this order until one decides. docs/rules.md explains the rule numbers.
+/* The rules run in this order until one decides. docs/reference/rules.md explains the rule numbers.
  *
  * - rule_site_superseded must precede every rule that can wait while a primary runs.
  * - rule_outage and rule_failover_interrupts interrupt a waiting leader. They must precede every

@@ -1,6 +1,6 @@
 /* The configuration of a container: what an image needs without a file, and the variables that
  * users of Spilo set. They count only where PGREGENT_CONTAINER asks for it: PGPORT or SCOPE may
- * stand in anybody's environment. docs/container.md has the table. */
+ * stand in anybody's environment. docs/by-hand/container.md has the table. */
 #pragma once
 #include <stdbool.h>
 #include <stdint.h>

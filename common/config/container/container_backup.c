@@ -23,7 +23,7 @@ static void need_program(struct container *c, const char *program, const char *v
 	char path[LIMIT_PATH];
 	if (!program_find(NULL, program, path, sizeof(path)))
 		container_wrong(c,
-			"%s is set, but this image has no %s: docs/container.md says "
+			"%s is set, but this image has no %s: docs/by-hand/container.md says "
 			"how to add it",
 			variable, program);
 }

@@ -256,7 +256,7 @@ enum err_code local_check(const struct local_config *c, struct err *err)
 	if (found.len > before && managed_has_left(c->tree))
 		return err_set(err, ERR_INVAL, 0,
 			"this node has left its cluster, and its keys are deleted: disable its "
-			"service, or see docs/nodes.md for how it joins again");
+			"service, or see docs/reference/nodes.md for how it joins again");
 	check_store(c->tree, &found);
 	check_citus(c->tree, &found);
 	check_pooler(c->tree, &found);

@@ -78,7 +78,7 @@ def test_the_description_has_every_route_and_no_other():
     routes |= {("GET", re.sub("/ui/.+", "/ui/{file}", path)) for path in re.findall(r'\{ "(/[^"]+)"', source("api/static_files.c"))}
     # health.c matches some paths as a whole and others by a word in them; the manual lists the usual spelling of all.
     checks = set(re.findall(r'"(/[a-z_-]*)"', source("api/health.c")))
-    checks |= set(re.findall(r"`(/[a-z_-]*)`", source("docs/rest-api.md").split("| path | 200 if the member |")[1].split("\n\n")[0]))
+    checks |= set(re.findall(r"`(/[a-z_-]*)`", source("docs/reference/rest-api.md").split("| path | 200 if the member |")[1].split("\n\n")[0]))
     routes |= {(method, path) for path in checks for method in ("GET", "HEAD", "OPTIONS")}
     assert routes == set(OPERATIONS)
 

@@ -49,7 +49,7 @@ def test_metrics_have_the_names_that_others_use(cluster):
     def named(path):
         with open(os.path.join(ROOT, path)) as f:
             return {re.sub("_(bucket|sum|count)$", "", name) for name in re.findall(r"\b(?:patroni|pgregent)_[a-z_]+", f.read())}
-    assert named("docs/monitoring.md") == served
+    assert named("docs/reference/monitoring.md") == served
     assert named("conf/prometheus/alerts.yml") | named("conf/grafana/pgregent.json") <= served
 
 

@@ -1,4 +1,4 @@
-"""The pgBackRest recipes of docs/backup-tools.md, taken from the page, on a cluster without the section backup."""
+"""The pgBackRest recipes of docs/by-hand/backup-tools.md, taken from the page, on a cluster without the section backup."""
 import json
 import os
 import re
@@ -13,7 +13,7 @@ from members.cluster import Cluster
 from members.incidents import FastMember, settings
 from basics.util import ROOT, as_pg_user, give_to_pg_user, program, wait_until
 
-with open(ROOT + "/docs/backup-tools.md") as page:
+with open(ROOT + "/docs/by-hand/backup-tools.md") as page:
     PAGE = page.read()
 
 

@@ -1,4 +1,4 @@
-"""docs/first-cluster.md is true: its commands run in one shell, and print what the page shows."""
+"""docs/by-hand/first-cluster.md is true: its commands run in one shell, and print what the page shows."""
 import contextlib
 import os
 import random
@@ -83,7 +83,7 @@ class Shell:
 
 
 def test_first_cluster(work):
-    with open(ROOT + "/docs/first-cluster.md") as f:
+    with open(ROOT + "/docs/by-hand/first-cluster.md") as f:
         page = f.read()
     ports = private_ports()
     page = re.sub(r"(?<=127\.0\.0\.1:)\d{3}", lambda m: ports[m.group()], page)

@@ -1,4 +1,4 @@
-"""Rows of "Who can influence whom" in docs/security.md: what roles, owners, local users and writers of the DCS can do."""
+"""Rows of "Who can influence whom" in docs/reference/security.md: what roles, owners, local users and writers of the DCS can do."""
 import contextlib
 import json
 import os

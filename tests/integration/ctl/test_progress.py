@@ -1,4 +1,4 @@
-"""Long operations show done of total, speed and time left (docs/diagnose.md)."""
+"""Long operations show done of total, speed and time left (docs/reference/diagnose.md)."""
 import contextlib
 import json
 import os

@@ -266,7 +266,7 @@ def test_server_without_this_api(work, world, tool):  # noqa: F811
     a = tool(e)
     got = a.op("read")
     assert got["outcome"] == "denied" and got["took"] < 2000
-    for words in ("rename the section to etcd3", "not migrated", "docs/migrate.md"):
+    for words in ("rename the section to etcd3", "not migrated", "docs/by-hand/migrate.md"):
         assert words in got["text"] and words in log_of(a)
 
 

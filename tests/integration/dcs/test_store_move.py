@@ -1,4 +1,4 @@
-"""A running cluster changes from etcd's API v2 to v3 as docs/migrate.md says, and its primary goes on."""
+"""A running cluster changes from etcd's API v2 to v3 as docs/by-hand/migrate.md says, and its primary goes on."""
 import re
 import subprocess
 

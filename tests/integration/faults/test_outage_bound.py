@@ -1,4 +1,4 @@
-"""Each wait between "holds the leader key" and "accepts commits" ends (docs/outages.md). PostgreSQL alone would wait forever in all
+"""Each wait between "holds the leader key" and "accepts commits" ends (docs/reference/outages.md). PostgreSQL alone would wait forever in all
 of them: wal_sender_timeout is off, and what is stuck stays stuck."""
 import contextlib
 import json

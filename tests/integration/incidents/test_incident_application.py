@@ -57,7 +57,7 @@ def a_read_only_database(c, op):
     database = op.finds("database_read_only", n0, 'database Sh"op has', "ignore_conditions")
     assert_writes_are_limited(op, "database_read_only")
     op.edit("-s", "ignore_conditions=[database_read_only, leader_down]")
-    op.finds("condition_not_ignorable", None, "the entry leader_down", "service-checks.md")
+    op.finds("condition_not_ignorable", None, "the entry leader_down", "docs/reference/service-checks.md")
     op.gone("database_read_only")
     op.edit("-s", "ignore_conditions=null")
     op.finds("database_read_only", n0, "refuses writes", "ALTER DATABASE")

@@ -79,7 +79,7 @@ def test_a_replica_that_sorts_differently_leads_only_by_a_manual_failover(make, 
     wait_until(lambda: "rule=X240" in n2.proc.text()[earlier:], BOUND, "n2 stays out of the leader race")
     assert c.leader() is None
     op = Operator(c, n2)
-    op.finds("collation_differs", n2, "from n1", "os-upgrade.md").run("pgregentctl failover it --candidate n2")
+    op.finds("collation_differs", n2, "from n1", "docs/reference/os-upgrade.md").run("pgregentctl failover it --candidate n2")
     assert c.wait_leader(BOUND) is n2
     in_shop(n2, "REINDEX DATABASE shop")
     assert duplicates(n2) == 0

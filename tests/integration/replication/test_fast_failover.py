@@ -40,7 +40,7 @@ def epochs(m):
 def armed_cluster(make, n=3):
     c, op = start(make, n, **LEASE)
     if c.store.kind not in ("etcd3", "raft"):
-        op.finds("fast_failover_suspended", c.leader(), "it needs etcd's v3 API", "fast-failover.md")
+        op.finds("fast_failover_suspended", c.leader(), "it needs etcd's v3 API", "docs/reference/fast-failover.md")
         pytest.skip("the DCS has no short lease, and status says so")
     leader = c.leader()
     wait_armed(leader, c.others(leader))
@@ -101,7 +101,7 @@ def test_it_says_why_it_is_not_in_effect(make):
     for setting, value, before, reason in (("pause", "true", "false", "maintenance mode"), ("failsafe_mode", "true", "false", "failsafe_mode is on"),
                                            ("synchronous_mode", "false", "quorum", "asynchronous")):
         op.edit("--set", f"{setting}={value}")
-        op.finds("fast_failover_suspended", leader, reason, "fast-failover.md")
+        op.finds("fast_failover_suspended", leader, reason, "docs/reference/fast-failover.md")
         op.edit("--set", f"{setting}={before}")
     wait_armed(leader, [standby])
 

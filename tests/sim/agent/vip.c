@@ -6,7 +6,7 @@
 #define RESPONSE_MS 2000 /* as in worker/vip/process.c */
 #define START_MS    1000
 #define TICK_MS	    500 /* the longest time between two calls of vip_check_served */
-/* Of V30, as in docs/virtual-ip.md. */
+/* Of V30, as in docs/reference/virtual-ip.md. */
 #define NOTICE_MS 10000
 #define CHANGE_MS 15000 /* for a change of leader, if nothing else is wrong */
 
@@ -41,7 +41,7 @@ static bool is_disturbed(const struct sim_node *n)
 
 /* ---- S30 ---- */
 
-/* The exceptions of docs/guarantees.md. */
+/* The exceptions of docs/reference/guarantees.md. */
 static bool overlap_is_excused(const struct sim *s, int other)
 {
 	const struct sim_node *n = &s->nodes[other];

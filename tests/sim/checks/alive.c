@@ -50,7 +50,7 @@ static void check_history_at_end(struct sim *s, int leader)
 }
 
 /* Rewound to the remote primary, which is gone with the WAL that this member needs to open. That is
- * an exception of docs/guarantees.md. */
+ * an exception of docs/reference/guarantees.md. */
 static bool rewind_source_is_lost(const struct sim *s, int node, int leader)
 {
 	const struct sim_pg *p = &s->nodes[node].pg, *l = &s->nodes[leader].pg;

@@ -1,4 +1,5 @@
-/* The promises of docs/rules.md, looked at when the thing that could break them happens. */
+/* The promises of docs/reference/rules.md, looked at when the thing that could break them happens.
+ */
 #pragma once
 #include <stdbool.h>
 #include <stdint.h>

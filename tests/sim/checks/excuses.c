@@ -115,7 +115,7 @@ static bool twin_of_the_remote(const struct sim *s)
 }
 
 /* X43 after a failover of the remote primary: every member with data has diverged under the ID of
- * one of its earlier timelines. That is a limit in docs/standby-clusters.md. */
+ * one of its earlier timelines. That is a limit in docs/by-hand/standby-clusters.md. */
 static bool all_twins_of_an_earlier_remote(const struct sim *s)
 {
 	unsigned twins = 0;

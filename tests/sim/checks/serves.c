@@ -70,8 +70,8 @@ static bool another_could_serve(const struct sim *s, int leader, bool commits_wa
 	return sync ? votes > (unsigned)c->sync_quorum || (unpromoted && with_all_wal) : healthy;
 }
 
-/* docs/outages.md: a member's limit doubles each time it steps down, until it works again on a
- * later timeline. */
+/* docs/reference/outages.md: a member's limit doubles each time it steps down, until it works again
+ * on a later timeline. */
 static void count_terms(struct sim *s, int leader)
 {
 	struct sim_checks *k = &s->checks;
@@ -154,7 +154,7 @@ static bool rightly_alone(const struct sim *s, int node)
 }
 
 /* A stranger or an overridden setting has let this commit through. The leader has one HA cycle and
- * one reload to end that (docs/guarantees.md). */
+ * one reload to end that (docs/reference/guarantees.md). */
 void check_untrusted_ack(struct sim *s, int node, uint64_t lsn)
 {
 	struct sim_node *n = &s->nodes[node];

@@ -251,7 +251,7 @@ static void test_nothing_contradicts(void **state)
 
 /* ---- the number of nodes that may fail ---- */
 
-/* lost: a bit for each member. The rules are those of docs/replication.md. */
+/* lost: a bit for each member. The rules are those of docs/reference/replication.md. */
 static bool survives(const struct plan *p, const json_t *status, unsigned lost)
 {
 	unsigned voters = 0, candidates = 0;

@@ -1,4 +1,4 @@
-/* Decides which members may lead; see docs/leader-race.md. The state is in memory.poll.
+/* Decides which members may lead; see docs/reference/leader-race.md. The state is in memory.poll.
  *
  * The leader race, a switchover and a leader that steps down share three checks:
  *

@@ -15,7 +15,7 @@
 #include "worker/programs/backup/verify.h"
 
 #define CATCH_UP_S 30
-/* The space below which the agent warns of a full WAL volume (docs/disk-space.md). */
+/* The space below which the agent warns of a full WAL volume (docs/reference/disk-space.md). */
 #define RESERVE_SHARE 10
 #define RESERVE_MAX   (INT64_C(2) << 30)
 

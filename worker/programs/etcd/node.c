@@ -110,7 +110,7 @@ static void say_what_it_is(const struct node *n)
 	if (access(n->set.journal, F_OK) == 0)
 		log_warning("%s belongs to Patroni's own raft, which uses another protocol: its "
 			    "members cannot join the embedded etcd, and its keys are not migrated. "
-			    "See docs/migrate.md",
+			    "See docs/by-hand/migrate.md",
 			n->set.journal);
 	if (n->set.managed)
 		return;
@@ -292,7 +292,8 @@ static enum etcd_begin begin_with_data(struct node *n)
 		    "members; they rejoin automatically");
 	if (!files_have_snapshot(&n->set))
 		log_warning("etcd has saved no snapshot within %d s: when the other members have "
-			    "rejoined, compare their revisions as docs/store-raft.md describes",
+			    "rejoined, compare their revisions as docs/reference/embedded-etcd.md "
+			    "describes",
 			SNAPSHOT_MS / 1000);
 	return ETCD_ALONE;
 }

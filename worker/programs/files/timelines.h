@@ -1,4 +1,4 @@
-/* Numbers of timelines that are taken (X80 in docs/rules.md). A promotion gives
+/* Numbers of timelines that are taken (X80 in docs/reference/rules.md). A promotion gives
  * the new timeline the first number after its own for which PostgreSQL finds no history file. Those
  * that others took and this directory does not know of get a file of comments: no recovery follows
  * it, and standbys, which fetch the file of every number, find it after the promotion. Run by

@@ -214,7 +214,8 @@ static enum err_code check_server(struct setup *s, struct err *err)
 		return err_set(err, ERR_STATE, 0, "this server is a standby: adopt its primary");
 	if (private_exists(s->data_dir, "patroni.dynamic.json"))
 		return err_set(err, ERR_STATE, 0,
-			"Patroni or pgregent manages this server already: see docs/migrate.md");
+			"Patroni or pgregent manages this server already: see "
+			"docs/by-hand/migrate.md");
 	if (setting(s, "synchronous_standby_names")[0] != '\0')
 		return err_set(err, ERR_STATE, 0,
 			"this server has synchronous_standby_names, which the agent must manage: "

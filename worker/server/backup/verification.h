@@ -1,6 +1,6 @@
 /* Verification of the backups by a real restore: when it is due, which member runs it, and what is
- * known of the results. docs/backup.md describes the behaviour. The results are stored in the
- * repository; member keys only say who is available and who has just finished. Two members that
+ * known of the results. docs/reference/backup.md describes the behaviour. The results are stored in
+ * the repository; member keys only say who is available and who has just finished. Two members that
  * start at once waste some work, and harm nothing. Worker process. */
 #pragma once
 #include "worker/server/backup/backup.h"

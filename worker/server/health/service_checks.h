@@ -1,6 +1,6 @@
-/* The service checks (docs/service-checks.md) test whether a new client could use this member's
- * PostgreSQL. The agent's long-lived sessions cannot show that. Other modules may read struct
- * service_checks, but not change it. Worker process. */
+/* The service checks (docs/reference/service-checks.md) test whether a new client could use this
+ * member's PostgreSQL. The agent's long-lived sessions cannot show that. Other modules may read
+ * struct service_checks, but not change it. Worker process. */
 #pragma once
 #include <jansson.h>
 

@@ -53,7 +53,7 @@ struct slots_work {
 	char collision[2][LIMIT_NAME]; /* the two members last logged as sharing a slot name */
 	char dropping[LIMIT_SLOT_NAME];
 	/* If the running statement drops a slot, this reason is recorded in the event slot_dropped
-	 * (docs/events.md). With NULL, the drop is not recorded. */
+	 * (docs/reference/events.md). With NULL, the drop is not recorded. */
 	const char *drop_reason;
 	/* The slots for retain_slots in /status, and when each slot's member was last seen. */
 	struct retained_slot *retained; /* see by_name.h */

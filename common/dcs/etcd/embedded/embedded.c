@@ -281,7 +281,8 @@ static enum err_code open_raft(struct dcs **out, const struct dcs_config *cfg, s
 		(!raft_file(&s, "client.key", key, sizeof(key)) || access(key, R_OK) < 0))
 		return err_set(err, ERR_SYS, errno,
 			"%s: this file is needed to connect to the embedded etcd; it belongs to "
-			"the agent's user. For access from another machine see docs/store-raft.md",
+			"the agent's user. For access from another machine see "
+			"docs/reference/embedded-etcd.md",
 			key);
 	json_auto_t *section = raft_as_etcd3(&s);
 	if (section == NULL)

@@ -35,7 +35,7 @@ def printed_strings(m: Machine) -> dict[str, str]:
 
 
 def pgx_deadline_s(m: Machine) -> float:
-    """The one that docs/connect.md recommends."""
+    """The one that docs/reference/connect.md recommends."""
     return int(re.search(r"^ttl: (\d+)", m.ok("pgregentctl", "show-config"), re.M).group(1)) * 3 / 4
 
 

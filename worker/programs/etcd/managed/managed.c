@@ -242,7 +242,8 @@ enum err_code managed_open(struct node *n, struct err *err)
 	m->listen_fd = -1;
 	m->round_first = true; /* The others may have been recovered while this node was down. */
 	if ((n->left = private_exists(n->set.base, LEFT_FILE))) {
-		log_error("this node has left the cluster, so its agent stops: see docs/nodes.md");
+		log_error("this node has left the cluster, so its agent stops: see "
+			  "docs/reference/nodes.md");
 		return ERR_OK;
 	}
 	if ((m->registry = private_read_json(n->set.base, REGISTRY_FILE, err)) == NULL ||
