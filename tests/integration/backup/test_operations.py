@@ -1,4 +1,4 @@
-"""Operations that meet on real servers: what docs/reference/overlapping-operations.md refuses is refused and changes nothing, and the lock admits one at a time."""
+"""Operations that meet on real servers: a refused one changes nothing, and the lock admits one at a time."""
 import json
 import os
 import shutil
