@@ -73,6 +73,10 @@ static const struct opt format_opts[] = { GROUP, FORMAT, HELP, END };
 static const struct opt connect_opts[] = { GROUP,
 	{ 0, "driver", NULL, true, "libpq|jdbc|pgx|npgsql|node-postgres",
 		"Print only the string of this driver" },
+	{ 0, "for", NULL, true, "application|read|direct",
+		"Print only the string for this use, default application" },
+	{ 0, "timeout", NULL, true, NULL,
+		"How long a client waits for a server that does not respond, default 65s" },
 	{ 'f', "format", NULL, true, "text|json", "Output format" }, HELP, END };
 static const struct opt group_opts[] = { GROUP, HELP, END };
 static const struct opt pause_opts[] = { GROUP, WAIT, HELP, END };

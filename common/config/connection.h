@@ -1,12 +1,35 @@
-/* The connection strings for applications, with the timeouts that the loss of a machine needs. */
+/* The connection strings of a cluster: one for the application, one for reading, and a direct one
+ * for dumps, migrations and logical replication. */
 #pragma once
 #include <jansson.h>
 
 #include "common/model/cluster.h"
 
-/* {"through_pooler", "ca_file", "strings": [{"driver", "string", "note", "tested"}]}, as a new
- * reference. A string is null if that driver cannot follow a failover of this cluster. The hosts
- * are the virtual IP, or else the nodes of raft.nodes, or else the members of c, which may be NULL.
- * short_lease_ms is that of fast_failover, or 0. */
-json_t *connection_describe(
-	const json_t *tree, const struct cluster *c, int64_t ttl_ms, int64_t short_lease_ms);
+/* For how long a client or a pooler waits for a server that does not respond. Drivers and the
+ * kernel cannot always tell a lost machine from a busy server, so this must outlast ordinary
+ * statements, whatever ttl is. */
+#define CONNECTION_TIMEOUT_S	 65
+#define CONNECTION_TIMEOUT_MAX_S 86400
+#define CONNECTION_CA_FILE	 "postgres-ca.crt"
+
+struct connection_options {
+	const char *user;     /* NULL = the placeholder USER */
+	const char *password; /* NULL = none in the strings */
+	const char *database; /* NULL = postgres */
+	int timeout_s; /* 0 = the default, and no limit on the statements of direct strings */
+};
+
+/* The object "connection" of a member's report, as a new reference:
+ *
+ *   through_pooler, ca_file, host_name, vip, timeout_s
+ *   endpoints: {application, read, direct: {hosts: [{host, port}], through_pooler, one_host}}
+ *   strings: [{driver, application, read, direct, string, note, tested}]
+ *
+ * "string" is the released name of "application". A string is null if the driver takes one host
+ * and no single address follows a failover. The first entry is that of libpq. The nodes are those
+ * of raft.nodes, or else the members of c, which may be NULL. */
+json_t *connection_describe(const json_t *tree, const struct cluster *c);
+
+/* connection_strings.c. Replaces "strings" and "timeout_s" in such an object. False: it has no
+ * endpoints, because a member of release 0.3.0 has reported it. */
+bool connection_set_strings(json_t *connection, const struct connection_options *options);

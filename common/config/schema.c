@@ -356,6 +356,7 @@ const struct schema_row schema_rows[] = {
 	OPT("raft.certificate_lifetime", NUMBER, .unit = "s", .min = CERTIFICATE_MIN_S, .max = CERTIFICATE_MAX_S, ABOUT(RELOAD, "with `managed`: how long this node's certificates are valid. They are renewed after half of that time", .by_default = DEFAULT_AS_TEXT(CERTIFICATE_DEFAULT_DAYS) "d")),
 	OPT("raft.names", ANY, .check = check_host_names, ABOUT(RELOAD, "with `managed`: further host names and addresses in this node's certificates for PostgreSQL, the pooler and the REST API", .values = "list, or a text with commas")),
 	ALSO("raft.overridden", TEXT, .old = true), /* set by shared_apply() */
+	ALSO("raft.host_name", TEXT, .old = true),  /* the same */
 	ALSO("raft.voters", INT, .old = true), /* set by managed_fill_raft() */
 	ALSO("raft.learner", BOOL, .old = true), /* the same */
 	ALSO("raft.nodes", MAP, .old = true), /* the same */

@@ -1,4 +1,8 @@
-/* pgregentctl connect: the connection strings that the members report. Part of pgregentctl. */
+/* pgregentctl connect: connection strings for the addresses that the members report. Part of
+ * pgregentctl. */
+#include <unistd.h>
+
+#include "common/config/connection.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
 #include "ctl/explain/gather.h"
@@ -6,18 +10,29 @@
 
 #define INDENT 4
 
-/* The leader's, because a member that is cut off may know fewer members. */
-static const json_t *connection_of(const json_t *status)
+static const struct use {
+	const char *name, *purpose;
+} uses[] = {
+	{ "application", "reads and writes" },
+	{ "read", "a replica, or the leader if there is none" },
+	{ "direct", "dumps, migrations and logical replication" },
+};
+
+/* The leader's, because a member that is cut off may know fewer members. A member of release 0.3.0
+ * reports no endpoints, and is the last choice. */
+static json_t *connection_of(const json_t *status)
 {
-	const json_t *found = NULL;
+	json_t *found = NULL, *m;
+	int best = 0;
 	size_t index;
-	json_t *m;
 	json_array_foreach(json_object_get(status, "members"), index, m)
 	{
-		if (json_array_size(json_path(m, "connection.strings")) > 0 &&
-			(found == NULL ||
-				str_eq(member_str(m, "name"), json_path_str(status, "leader"))))
+		int rank = 1 + str_eq(member_str(m, "name"), json_path_str(status, "leader")) +
+			   2 * (json_path(m, "connection.endpoints") != NULL);
+		if (json_array_size(json_path(m, "connection.strings")) > 0 && rank > best) {
 			found = json_object_get(m, "connection");
+			best = rank;
+		}
 	}
 	if (found == NULL)
 		fail("No member reports connection strings: that needs a running agent of pgregent "
@@ -31,30 +46,120 @@ static void print_line(const char *text)
 	printf("\n");
 }
 
-static void print_entry(const json_t *entry)
+static void print_paragraph(unsigned indent, const struct buf *text)
 {
-	const char *string = json_path_str(entry, "string");
-	text_print(COLOUR_BOLD, member_str(entry, "driver"));
-	printf("%s\n%*s", json_is_true(json_object_get(entry, "tested")) ? "" : " (not tested)",
-		INDENT, "");
-	print_line(string != NULL ? string : "No string can follow a failover of this cluster.");
-	text_paragraph(COLOUR_NONE, "", INDENT, member_str(entry, "note"));
+	if (text->len > 0)
+		text_paragraph(COLOUR_NONE, "", indent, buf_str(text));
+}
+
+static const char *string_of(const json_t *entry, const char *use)
+{
+	return json_path_str(entry, str_eq(use, "application") ? "string" : use);
+}
+
+/* What a client that takes one host can do for this use. */
+static const char *one_host_advice(const json_t *connection, const char *use)
+{
+	if (str_eq(use, "read"))
+		return "Use the string for the application, or the pooler's read port at a virtual "
+		       "IP.";
+	if (json_path_str(connection, "vip") == NULL)
+		return "It needs a virtual IP, or the name of a load balancer.";
+	return json_path_str(connection, "ca_file") != NULL
+		       ? "It needs a virtual IP that follows the leader: pgregent set "
+			 "vip.follows=leader. A switchover then disconnects its clients."
+		       : "It needs a virtual IP that follows the leader (vip.follows). A "
+			 "switchover then disconnects its clients.";
+}
+
+static void print_use(const json_t *connection, const json_t *libpq, const struct use *use)
+{
+	const json_t *endpoint =
+		json_object_get(json_object_get(connection, "endpoints"), use->name);
+	AUTO(buf) note = BUF_INIT(LIMIT_PATH);
+	if (string_of(libpq, use->name) == NULL)
+		return;
+	text_print(COLOUR_BOLD, use->name);
+	printf(" (%s)\n%*s", use->purpose, INDENT, "");
+	print_line(string_of(libpq, use->name));
+	if (str_eq(use->name, "application") &&
+		json_is_true(json_object_get(connection, "through_pooler")))
+		buf_adds(&note,
+			"This leads through the pooler, where a SET can reach other clients. Do "
+			"not use it for pg_dump, pg_restore or migrations.");
+	if (str_eq(use->name, "direct") && !json_is_true(json_object_get(endpoint, "one_host")))
+		buf_addf(&note, "A client that takes only one host cannot use this list. %s",
+			one_host_advice(connection, use->name));
+	print_paragraph(INDENT, &note);
 	printf("\n");
 }
 
-static void print_driver(const json_t *strings, const char *driver, bool json)
+static void print_how_to_use(const json_t *connection)
 {
+	const char *name = json_path_str(connection, "host_name");
+	const char *vip = json_path_str(connection, "vip");
+	AUTO(buf) text = BUF_INIT(LIMIT_PATH);
+	buf_adds(
+		&text, "Replace USER and the database postgres, and give the password separately.");
+	if (name != NULL)
+		buf_addf(&text, " The name %s must resolve to %s.", name,
+			vip != NULL ? vip : "a load balancer or to the nodes");
+	print_paragraph(0, &text);
+	if (json_path_str(connection, "ca_file") != NULL)
+		printf("Each client needs the cluster's CA in its working directory:\n"
+		       "%*spgregentctl generate ca >" CONNECTION_CA_FILE "\n",
+			INDENT, "");
+}
+
+static void print_all(const json_t *connection)
+{
+	const json_t *strings = json_object_get(connection, "strings");
+	AUTO(buf) limit = BUF_INIT(LIMIT_PATH);
+	for (unsigned i = 0; i < ARRAY_LEN(uses); i++)
+		print_use(connection, json_array_get(strings, 0), &uses[i]);
+	print_how_to_use(connection);
+	printf("\n");
+	if (json_path_int(connection, "timeout_s") != 0)
+		buf_addf(&limit,
+			"A client can wait %lld s for a lost machine. --timeout changes that; keep "
+			"it "
+			"above your longest statement. --driver and --for print one string.",
+			(long long)json_path_int(connection, "timeout_s"));
+	print_paragraph(0, &limit);
+	for (size_t i = 0; i < json_array_size(strings); i++) {
+		const json_t *entry = json_array_get(strings, i);
+		printf("\n");
+		text_print(COLOUR_BOLD, member_str(entry, "driver"));
+		printf("%s\n",
+			json_is_true(json_object_get(entry, "tested")) ? "" : " (not tested)");
+		if (i > 0 && string_of(entry, "application") != NULL) {
+			printf("%*s", INDENT, "");
+			print_line(string_of(entry, "application"));
+		}
+		text_paragraph(COLOUR_NONE, "", INDENT, member_str(entry, "note"));
+	}
+}
+
+/* A script gets the string alone, and a person also its limits. */
+static void print_one(const json_t *connection, const char *driver, const char *use, bool json)
+{
+	const json_t *strings = json_object_get(connection, "strings");
 	for (size_t i = 0; i < json_array_size(strings); i++) {
 		const json_t *entry = json_array_get(strings, i);
 		if (!str_eq(member_str(entry, "driver"), driver))
 			continue;
-		if (json_path_str(entry, "string") == NULL)
-			fail("%s cannot follow a failover of this cluster. %s", driver,
-				member_str(entry, "note"));
-		if (json)
+		if (string_of(entry, use) == NULL)
+			fail("%s cannot follow a failover of this cluster, because it takes only "
+			     "one "
+			     "host. %s",
+				driver, one_host_advice(connection, use));
+		if (json) {
 			text_print_json(entry, false);
-		else
-			print_line(json_path_str(entry, "string"));
+			return;
+		}
+		print_line(string_of(entry, use));
+		if (isatty(STDOUT_FILENO))
+			text_paragraph(COLOUR_NONE, "", INDENT, member_str(entry, "note"));
 		return;
 	}
 	fail("The members report no string for %s", driver);
@@ -62,23 +167,25 @@ static void print_driver(const json_t *strings, const char *driver, bool json)
 
 void cmd_connect(struct ctl *c, const struct args *a)
 {
+	const struct connection_options options = { .timeout_s = (int)option_seconds(a, "timeout",
+							    CONNECTION_TIMEOUT_MAX_S) };
+	const char *driver = args_value(a, "driver"), *use = args_value(a, "for");
 	json_auto_t *status = gather_status(c, source_scope_of(c, a));
-	const json_t *connection = connection_of(status);
-	const json_t *strings = json_object_get(connection, "strings");
+	json_t *connection = connection_of(status);
 	bool json = str_eq(args_value(a, "format"), "json");
-	if (args_value(a, "driver") != NULL) {
-		print_driver(strings, args_value(a, "driver"), json);
-		return;
+	if (!connection_set_strings(connection, &options)) {
+		if (options.timeout_s != 0 || use != NULL)
+			fail("--timeout and --for need a member that runs this release. Run: "
+			     "pgregentctl upgrade");
+		fprintf(stderr,
+			"The members run pgregent 0.3.0, whose strings can end a statement or "
+			"a COPY after a few seconds. Run: pgregentctl upgrade\n");
 	}
-	if (json) {
+	if (driver != NULL || use != NULL)
+		print_one(connection, driver != NULL ? driver : "libpq",
+			use != NULL ? use : "application", json);
+	else if (json)
 		text_print_json(connection, false);
-		return;
-	}
-	for (size_t i = 0; i < json_array_size(strings); i++)
-		print_entry(json_array_get(strings, i));
-	printf("Replace USER and the database postgres, and give the password separately.\n");
-	if (json_path_str(connection, "ca_file") == NULL)
-		return;
-	printf("Each application needs a copy of ");
-	print_line(json_path_str(connection, "ca_file"));
+	else
+		print_all(connection);
 }

@@ -219,9 +219,7 @@ static json_t *member_report(const struct explain *ex)
 		out, "other_site", other_site_describe(&ex->g->set, &ex->server->site.other));
 	json_object_set_new(out, "vip", vip_describe(ex->vip));
 	json_object_set_new(out, "fast_failover", fast_failover_describe(ex->fast_failover));
-	json_object_set_new(out, "connection",
-		connection_describe(
-			ex->g->tree, ex->store->c, ex->g->set.ttl_ms, ex->g->set.fast_failover_ms));
+	json_object_set_new(out, "connection", connection_describe(ex->g->tree, ex->store->c));
 	return out;
 }
 

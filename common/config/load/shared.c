@@ -63,12 +63,27 @@ enum err_code shared_check_names(const char *key, const json_t *names, struct er
 	return ERR_OK;
 }
 
+/* The names in a node's own file may lead to that node alone, so only a shared one is chosen. */
+static void choose_host_name(json_t *raft, const struct buf *shared_names)
+{
+	json_object_del(raft, "host_name");
+	for (const char *name = buf_str(shared_names); *name != '\0'; name += *name == ',') {
+		size_t len = strcspn(name, ",");
+		if (strspn(name, "0123456789.") < len && strcspn(name, ":*") >= len) {
+			json_object_set_new(raft, "host_name", json_stringn(name, len));
+			return;
+		}
+		name += len;
+	}
+}
+
 static void fill_names(json_t *tree, const json_t *shared)
 {
 	AUTO(buf) all = BUF_INIT(LIMIT_CONFIG_FILE);
 	json_t *raft = json_object_get(tree, "raft");
 	const char *vip = json_path_text(tree, "vip.address");
 	join_names(json_object_get(shared, "names"), &all);
+	choose_host_name(raft, &all);
 	join_names(json_object_get(raft, "names"), &all);
 	if (vip != NULL && shared_is_host_name(vip) && !str_in_list(vip, buf_str(&all), ','))
 		join_names(json_path(tree, "vip.address"), &all);

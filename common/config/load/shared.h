@@ -23,7 +23,8 @@
 MUST_USE enum err_code shared_read(const json_t *tree, json_t **out, struct err *err);
 /* Applies the file of a node with raft.managed, if there is one. */
 MUST_USE enum err_code shared_fill(json_t *tree, struct err *err);
-/* shared may be NULL. Also turns raft.names into one text with commas, with the virtual IP last. */
+/* shared may be NULL. Also turns raft.names into one text with commas, with the virtual IP last,
+ * and sets raft.host_name to the name for connection strings. */
 void shared_apply(json_t *tree, const json_t *shared);
 /* names: a list, a text with commas, or NULL. key names it in the error. */
 MUST_USE enum err_code shared_check_names(const char *key, const json_t *names, struct err *err);

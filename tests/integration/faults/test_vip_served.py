@@ -128,7 +128,7 @@ def test_a_leader_on_a_dead_link_gives_way_to_the_member_that_has_one(machines):
         m.ok("sh", "-c", f"ip address add 10.79.0.{m.number}/24 dev eth1; ip link set eth1 up")
     leader = start_cluster(machines, 30, "--address", machines[0].address, "--vip", FRONT_VIP)
     unplugged, able = (m for m in machines if m is not leader)
-    with Application(printed_string(leader)) as app:
+    with Application(printed_string(leader, "--timeout", "8")) as app:
         app.wait_commit(BOUND)
         wait_writes(able, "Writes: yes")
 
@@ -154,7 +154,7 @@ def test_the_address_leaves_a_dead_pooler_and_then_a_lost_replica(machines):
     for m in machines:
         log.watch(m)
     leader = start_cluster(machines, 60, "--vip", VIP, "--pooler", "--fast-failover", "8s")
-    with Application(printed_string(leader)) as app:
+    with Application(printed_string(leader, "--timeout", "8")) as app:
         wait_holder(machines, leader, bound=BOUND)
         app.wait_commit(BOUND)
         break_pooler(leader)

@@ -33,7 +33,6 @@ def test_the_virtual_ip_and_the_pooler_follow_the_short_lease(machines):
     for m in machines:
         log.watch(m)
     token = first.init_cluster("--vip", VIP, "--pooler", "--fast-failover", "2900ms")
-    assert "tcp_user_timeout=2900&" in first.printed()
     for m in machines[1:]:
         m.join(token)
     leader = wait_cluster(machines, "Quorum Standby")

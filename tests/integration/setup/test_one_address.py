@@ -54,7 +54,7 @@ def test_three_commands_with_all_options(machines):
     for m in machines:
         log.watch(m)
     token = first.init_cluster("--vip", VIP, "--hostname", "db.example.org", "--pooler", "--memory", "1GB", "--wal-dir", "/var/lib/wal")
-    assert f"postgresql://USER@{VIP}:6432/" in first.printed() and "shared_buffers 256MB" in first.printed()
+    assert "postgresql://USER@db.example.org:6432/" in first.printed() and "shared_buffers 256MB" in first.printed()
     machines[1].join(token, "--wal-dir", "/var/lib/log")
     machines[2].join(token)
     leader = wait_cluster(machines, "Quorum Standby")

@@ -41,7 +41,7 @@ def test_a_virtual_ip_set_move_and_leave(work):
         wait_holder(machines, first)
         third.ok("pgregent", "set", "--hostname", NAME)
         wait_until(lambda: verifies_name(first), 60, f"the certificate has the name {NAME}", every=0.5)
-        assert VIP in (string := printed_string(first))
+        assert NAME in (string := printed_string(first))
         with Application(string) as app:
             app.wait_commit()
             assert "Successfully" in first.ok("pgregentctl", "switchover", "--candidate", "node2", "--force")

@@ -2,7 +2,6 @@
 #include <stdio.h>
 
 #include "common/config/connection.h"
-#include "common/config/sections/fast_failover.h"
 #include "common/config/load/shared.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
@@ -31,18 +30,6 @@ json_t *dynamic_configuration(struct setup *s)
 	return read ? json_incref(config.doc) : NULL;
 }
 
-/* Before the DCS has a configuration, the cluster has the settings of init. */
-static json_t *describe_connection(struct setup *s, const json_t *tree)
-{
-	struct fast_failover_setting fast;
-	json_auto_t *config = dynamic_configuration(s);
-	int64_t ttl_s =
-		json_path_int(config, "ttl") > 0 ? json_path_int(config, "ttl") : INIT_TTL_S;
-	const json_t *settings = config != NULL ? config : json_path(tree, "bootstrap.dcs");
-	(void)fast_failover_read(json_object_get(settings, FAST_FAILOVER_SETTING), &fast);
-	return connection_describe(tree, NULL, ttl_s * 1000, fast.lease_ms);
-}
-
 void print_connection(struct setup *s, const json_t *registry)
 {
 	json_auto_t *tree = json_deep_copy(s->tree);
@@ -53,9 +40,10 @@ void print_connection(struct setup *s, const json_t *registry)
 	}
 	json_object_set_new(
 		json_object_get(tree, "raft"), "nodes", registry_nodes_by_address(registry));
-	json_auto_t *all = describe_connection(s, tree);
+	json_auto_t *all = connection_describe(tree, NULL);
 	printf("\nApplications connect with a copy of %s/postgres-ca.crt:\n\n    %s\n\n"
-	       "pgregentctl connect prints the string for each driver%s.\n",
+	       "pgregentctl connect prints strings for reading, for dumps and for other "
+	       "drivers%s.\n",
 		s->state_dir,
 		json_path_or_empty(json_array_get(json_object_get(all, "strings"), 0), "string"),
 		registry_data_nodes(registry) < 3 && json_object_get(tree, "vip") == NULL

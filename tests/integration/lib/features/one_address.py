@@ -2,6 +2,7 @@
 import contextlib
 import itertools
 import os
+import re
 import shutil
 import subprocess
 import threading
@@ -61,9 +62,10 @@ class AddressLog:
         return [(a, b) for i, a in enumerate(spans) for b in spans[i + 1:] if a[0] != b[0] and (a[2] is None or a[2] > b[1])]
 
 
-def printed_string(m: Machine) -> str:
-    """As printed, with the role and the place of the certificate filled in."""
-    text = m.ok("pgregentctl", "connect", "--driver", "libpq").strip()
+def printed_string(m: Machine, *options: str) -> str:
+    """As printed, with the role and the place of the certificate filled in. hostaddr stands in for the DNS record of the host name."""
+    text = m.ok("pgregentctl", "connect", "--driver", "libpq", *options).strip()
+    text += f"&hostaddr={VIP}" * bool(re.search(r"@[a-z][^,/]*/", text))
     return text.replace("USER", "app").replace("=postgres-ca.crt", f"={m.disk}{STATE}/postgres-ca.crt")
 
 
