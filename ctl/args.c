@@ -144,3 +144,8 @@ const char *args_value(const struct args *a, const char *name)
 			value = a->given[i].value;
 	return value;
 }
+
+bool args_want_json(const struct args *a)
+{
+	return str_eq(args_value(a, "format"), "json");
+}

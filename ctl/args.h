@@ -34,5 +34,6 @@ struct args {
 MUST_USE enum err_code args_read(struct args *a, const struct opt *opts, bool first_word, int argc,
 	char *const *argv, struct err *err);
 bool args_has(const struct args *a, const char *name);
+bool args_want_json(const struct args *a); /* --format json */
 /* The last value given; NULL = not given. */
 const char *args_value(const struct args *a, const char *name);

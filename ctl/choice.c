@@ -40,6 +40,8 @@ void choice_make(struct ctl *c, const struct args *a, const char *const *names, 
 	members_print(&out->v, TABLE_PRETTY, false, false);
 	bool prompted = count == 0 && must_name;
 	if (prompted) {
+		if (out->force && !c->as_patronictl)
+			fail("Nothing was changed: with --force, name the members to reinitialize");
 		if (out->force)
 			return;
 		AUTO(buf) text = BUF_INIT(LIMIT_MEMBERS * LIMIT_NAME * 2 + 80);
@@ -62,10 +64,13 @@ void choice_make(struct ctl *c, const struct args *a, const char *const *names, 
 	if (out->count == 0)
 		fail(must_name ? "No %s among provided members" : "No '%s' among provided members",
 			role);
-	for (unsigned i = 0; i < count; i++)
-		if (member_find(&out->v, names[i]) == NULL)
-			(void)fprintf(stderr, "Warning: %s is not a member of cluster %s\n",
-				names[i], out->v.scope);
+	for (unsigned i = 0; i < count; i++) {
+		if (member_find(&out->v, names[i]) != NULL)
+			continue;
+		(void)fprintf(stderr, "Warning: %s is not a member of cluster %s\n", names[i],
+			out->v.scope);
+		fail_at_exit(c);
+	}
 }
 
 void choice_ask_table(const struct ctl *c, const struct choice *ch)
@@ -97,6 +102,9 @@ void choice_report(struct ctl *c, const char *what, const char *name, const stru
 		ans->body != NULL ? ans->body : "");
 	if (ans->status == 0 || ans->code == REPLY_OPERATION_CONFLICT)
 		c->status = 1;
+	/* A member that the options of restart exclude is skipped, as the user has asked. */
+	if (ans->code != REPLY_CONDITIONS_UNMET)
+		fail_at_exit(c);
 }
 
 /* A member that does not answer is reported by the command itself. */

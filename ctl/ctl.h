@@ -21,6 +21,7 @@ struct ctl {
 	const char *prog;
 	const char *config_path, *dcs_url; /* as they were given; NULL = not */
 	bool insecure;
+	bool as_patronictl; /* called by that name: Patroni's exit statuses and arguments apply */
 	struct local_config local;
 	json_t *tree;	  /* of local, with --dcs-url over it */
 	bool store;	  /* straight from the store; else over the local socket */
@@ -62,6 +63,9 @@ void usage_print(FILE *to);
 void fail_context(const char *prefix, int exit_status);
 _Noreturn void fail(const char *fmt, ...) PRINTF(1, 2);
 _Noreturn void fail_usage(const char *fmt, ...) PRINTF(1, 2);
+/* An action has failed or was refused, and the caller has said so. The run goes on, and exits
+ * with 1; under the name patronictl with 0, as Patroni's program does. */
+void fail_at_exit(struct ctl *c);
 /* An option that is a duration of 1 s to max_s; 0 = not given. */
 int64_t option_seconds(const struct args *a, const char *name, int64_t max_s);
 
@@ -81,6 +85,9 @@ void source_close(struct ctl *c);
 const char *source_scope(struct ctl *c, const char *word);
 /* The same for a command whose first word is the cluster. */
 const char *source_scope_of(struct ctl *c, const struct args *a);
+/* The word is the configured cluster or that of an agent on this node, or no other cluster is
+ * meant without a name. The DCS is not read. */
+bool source_may_be_cluster(struct ctl *c, const char *word);
 /* The agent of this node, whatever the configuration says; ends the run when there is none. */
 void source_socket(struct ctl *c, const char *word);
 /* Each agent of this node: c->socket is its own while fn runs. One that was killed has left its
@@ -165,6 +172,7 @@ void watch_sleep(double seconds, int64_t *at_us);
 
 /* members.c: the member table */
 void members_print(const struct view *v, enum table_format format, bool extended, bool tree);
+void members_print_upstreams(const struct view *v);	  /* the tree as JSON, on one line */
 const char *member_str(const json_t *m, const char *key); /* "" = none */
 bool member_is_leader(const json_t *m);
 bool member_may_lead(const json_t *m);

@@ -34,6 +34,12 @@ void fail(const char *fmt, ...)
 	exit(error_status);
 }
 
+void fail_at_exit(struct ctl *c)
+{
+	if (!c->as_patronictl)
+		c->status = 1;
+}
+
 void usage_print(FILE *to)
 {
 	if (command_name != NULL)

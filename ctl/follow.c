@@ -4,6 +4,7 @@
 #include "common/core/clock.h"
 #include "common/status/catalogue.h"
 #include "ctl/backup/backup.h"
+#include "ctl/explain/text.h"
 #include "ctl/groups.h"
 #include "ctl/terminal/interrupt.h"
 
@@ -56,6 +57,14 @@ void follow_open(struct follower *f, struct ctl *c, const struct args *a, const 
 		     "or "
 		     "an older pgregent",
 			v->scope, f->route);
+}
+
+void follow_print_state(struct follower *f)
+{
+	if (args_want_json(f->a))
+		text_print_json(f->state, false);
+	else
+		f->show(f->arg);
 }
 
 void follow_close(struct follower *f)

@@ -23,6 +23,7 @@ struct follower {
 /* Reads the cluster into v, and the state. Ends the run if no member responds. */
 void follow_open(struct follower *f, struct ctl *c, const struct args *a, const char *command,
 	struct view *v);
+void follow_print_state(struct follower *f); /* as text, or as --format says */
 void follow_close(struct follower *f);
 /* From the member that responded last, or else from another. False: none responds. */
 bool follow_read(struct follower *f);

@@ -8,11 +8,13 @@
 
 #include "common/core/log.h"
 #include "common/core/str.h"
+#include "ctl/cluster_word.h"
 #include "ctl/companions/companions.h"
-#include "ctl/ctl.h"
+#include "ctl/help.h"
 
-#define FORMATS "pretty|tsv|json|yaml|yml"
-#define ROLES	"leader|primary|standby-leader|replica|standby|any"
+#define CLUSTER_WORD "CLUSTER_NAME"
+#define FORMATS	     "pretty|tsv|json|yaml|yml"
+#define ROLES	     "leader|primary|standby-leader|replica|standby|any"
 #define GROUP                                                                                      \
 	{                                                                                          \
 		0, "group", NULL, true, NULL, "Citus group"                                        \
@@ -24,6 +26,10 @@
 #define FORMAT                                                                                     \
 	{                                                                                          \
 		'f', "format", NULL, true, FORMATS, "Output format"                                \
+	}
+#define JSON_FORMAT                                                                                \
+	{                                                                                          \
+		'f', "format", NULL, true, "pretty|json", "Output format"                          \
 	}
 #define ROLE                                                                                       \
 	{                                                                                          \
@@ -68,7 +74,7 @@ static const struct opt list_opts[] = { GROUP,
 	{ 'e', "extended", NULL, false, NULL, "Show some extra information" },
 	{ 't', "timestamp", NULL, false, NULL, "Print timestamp" }, FORMAT, WATCH2, WATCH, HELP,
 	END };
-static const struct opt topology_opts[] = { GROUP, WATCH2, WATCH, HELP, END };
+static const struct opt topology_opts[] = { GROUP, JSON_FORMAT, WATCH2, WATCH, HELP, END };
 static const struct opt format_opts[] = { GROUP, FORMAT, HELP, END };
 static const struct opt connect_opts[] = { GROUP,
 	{ 0, "driver", NULL, true, "libpq|jdbc|pgx|npgsql|node-postgres",
@@ -78,7 +84,7 @@ static const struct opt connect_opts[] = { GROUP,
 	{ 0, "timeout", NULL, true, NULL,
 		"How long a client waits for a server that does not respond, default 65s" },
 	{ 'f', "format", NULL, true, "text|json", "Output format" }, HELP, END };
-static const struct opt group_opts[] = { GROUP, HELP, END };
+static const struct opt show_opts[] = { GROUP, JSON_FORMAT, HELP, END };
 static const struct opt pause_opts[] = { GROUP, WAIT, HELP, END };
 static const struct opt stop_opts[] = { FORCE,
 	{ 0, "timeout", NULL, true, NULL, "How long to wait for the outcome, default 5min" }, HELP,
@@ -94,7 +100,7 @@ static const struct opt edit_opts[] = { GROUP, FORCE,
 	{ 0, "apply", NULL, true, NULL, "Apply configuration from file, - is stdin" },
 	{ 0, "replace", NULL, true, NULL, "Replace configuration by file, - is stdin" }, HELP,
 	END };
-static const struct opt dsn_opts[] = { GROUP, ROLE,
+static const struct opt dsn_opts[] = { GROUP, ROLE, JSON_FORMAT,
 	{ 'm', "member", NULL, true, NULL, "Name of the member" }, HELP, END };
 static const struct opt switchover_opts[] = { GROUP, FORCE,
 	{ 0, "leader", "primary", true, NULL, "The name of the current leader" },
@@ -140,7 +146,7 @@ static const struct opt demote_opts[] = { GROUP, FORCE,
 static const struct opt upgrade_opts[] = {
 	{ 0, "all", NULL, false, NULL, "Upgrade every agent on this node" }, HELP, END
 };
-static const struct opt pg_upgrade_opts[] = { FORCE, TERMINATE,
+static const struct opt pg_upgrade_opts[] = { FORCE, JSON_FORMAT, TERMINATE,
 	{ 0, "to", NULL, true, NULL, "The new major version" },
 	{ 0, "check", NULL, false, NULL, "Only check, and predict the pause" },
 	{ 0, "keep", NULL, true, NULL, "Replica that stays on the old version, or none" },
@@ -158,176 +164,137 @@ static const struct opt backup_opts[] = {
 	{ 'f', "format", NULL, true, "pretty|json", "For list: output format" },
 	{ 0, "force", NULL, false, NULL, "For new-repository and set-aside: do not ask" }, HELP, END
 };
-static const struct opt restore_opts[] = { FORCE,
+static const struct opt restore_opts[] = { FORCE, JSON_FORMAT,
 	{ 0, "to", NULL, true, NULL, "The target: a time, an LSN, a backup's label, or latest" },
 	{ 0, "timeline", NULL, true, NULL, "The timeline of the target, if not the usual one" },
 	{ 0, "check", NULL, false, NULL, "Only prove that the target can be reached" },
 	{ 0, "undo", NULL, false, NULL, "Cancel the restore, or go back to the old data" },
 	{ 0, "finish", NULL, false, NULL, "Remove the old data" }, HELP, END };
-static const struct opt ui_opts[] = {
+static const struct opt ui_opts[] = { JSON_FORMAT,
 	{ 0, "duration", NULL, true, NULL, "How long the login lasts: 1h by default, up to 24h" },
 	{ 0, "logout", NULL, false, NULL, "End all logins and unused links of this node" }, HELP,
-	END
-};
+	END };
 static const struct opt generate_opts[] = { GROUP,
 	{ 0, "ca-file", NULL, true, NULL,
 		"Where that program will find the output of generate ca" },
 	HELP, END };
-static const struct opt health_opts[] = { HELP, END };
-static const struct opt why_opts[] = { GROUP,
+static const struct opt health_opts[] = { JSON_FORMAT, HELP, END };
+static const struct opt why_opts[] = { GROUP, JSON_FORMAT,
 	{ 'm', "member", NULL, true, NULL,
 		"Explain this member, even if a rule or a condition has its name" },
 	{ 0, "cluster", NULL, true, NULL, "Name of the cluster, if several run on this node" },
 	HELP, END };
-static const struct opt status_opts[] = { GROUP,
-	{ 'f', "format", NULL, true, "pretty|json", "Output format" },
+static const struct opt status_opts[] = { GROUP, JSON_FORMAT,
 	{ 'W', "watch", NULL, false, NULL, "Repeat every 2 seconds" },
 	{ 'w', "interval", NULL, true, NULL, "Repeat at this interval, such as 5s" }, HELP, END };
-static const struct opt events_opts[] = { GROUP,
-	{ 'f', "format", NULL, true, "pretty|json", "Output format" },
+static const struct opt events_opts[] = { GROUP, JSON_FORMAT,
 	{ 0, "since", NULL, true, NULL, "An age such as 15m, 2h or 3d, or a time" }, HELP, END };
-static const struct opt doctor_opts[] = { GROUP,
-	{ 'f', "format", NULL, true, "pretty|json", "Output format" }, HELP, END };
+static const struct opt doctor_opts[] = { GROUP, JSON_FORMAT, HELP, END };
 static const struct opt report_opts[] = { GROUP,
 	{ 'o', "output", NULL, true, NULL, "Name of the archive; it must not exist" }, HELP, END };
 static const struct opt promote_opts[] = { GROUP, FORCE, HELP, END };
 
-struct command {
-	const char *name, *words, *help;
-	const struct opt *opts;
-	unsigned min_words, max_words;
-	void (*run)(struct ctl *c, const struct args *a);
-	enum cluster_command row; /* of operations.def; an option may select another one */
-};
+#define HEADING(text)                                                                              \
+	{                                                                                          \
+		NULL, NULL, text, NULL, 0, 0, NULL, CMD_NONE                                       \
+	}
 
-/* A command without its row does not compile. */
+/* In the order of --help, with the common tasks first. A command without its row of operations.def
+ * does not compile. */
 #pragma GCC diagnostic push
 #pragma GCC diagnostic error "-Wmissing-field-initializers"
 static const struct command commands[] = {
+	HEADING("See the state, and what is wrong"),
+	{ "status", "[CLUSTER_NAME]", "Show the health of the cluster, and what is wrong",
+		status_opts, 0, 1, cmd_status, CMD_NONE },
+	{ "why", "[MEMBER|RULE|CONDITION]...",
+		"Explain the state of the cluster or a member, or a rule", why_opts, 0,
+		ARGS_WORDS_MAX, cmd_why, CMD_NONE },
+	{ "list", "[CLUSTER_NAMES]...", "List the members of a cluster", list_opts, 0,
+		ARGS_WORDS_MAX, cmd_list, CMD_NONE },
+	{ "events", "[CLUSTER_NAME]", "Show the events of all members in one timeline", events_opts,
+		0, 1, cmd_events, CMD_NONE },
+	{ "doctor", "[CLUSTER_NAME]", "Find mistakes in the setup before they cause an outage",
+		doctor_opts, 0, 1, cmd_doctor, CMD_NONE },
+	{ "ui", "[CLUSTER_NAME]", "Print a link that logs a browser in to the web page", ui_opts, 0,
+		1, cmd_ui, CMD_NONE },
+	HEADING("Use the database"),
+	{ "connect", "[CLUSTER_NAME]", "Print connection strings that survive a failover",
+		connect_opts, 0, 1, cmd_connect, CMD_NONE },
+	{ "query", "[CLUSTER_NAME]", "Query a PostgreSQL member", query_opts, 0, 1, cmd_query,
+		CMD_NONE },
+	HEADING("Change settings"),
+	{ "show-config", "[CLUSTER_NAME]", "Show cluster configuration", show_opts, 0, 1,
+		cmd_show_config, CMD_NONE },
+	{ "edit-config", "[CLUSTER_NAME]", "Edit cluster configuration", edit_opts, 0, 1,
+		cmd_edit_config, CMD_EDIT_CONFIG },
+	{ "restart", "CLUSTER_NAME [MEMBER_NAMES]...",
+		"Restart PostgreSQL; with --rolling, without an outage", restart_opts, 1,
+		ARGS_WORDS_MAX, cmd_restart, CMD_RESTART },
+	{ "reload", "CLUSTER_NAME [MEMBER_NAMES]...",
+		"Make agents read their configuration files again", member_opts, 1, ARGS_WORDS_MAX,
+		cmd_reload, CMD_RELOAD },
+	HEADING("Maintain the nodes"),
+	{ "switchover", "[CLUSTER_NAME]", "Make a replica the leader, without losing a commit",
+		switchover_opts, 0, 1, cmd_switchover, CMD_SWITCHOVER },
+	{ "failover", "[CLUSTER_NAME]", "Promote a replica, even if commits are lost",
+		failover_opts, 0, 1, cmd_failover, CMD_FAILOVER },
+	{ "reinit", "CLUSTER_NAME [MEMBER_NAMES]...", "Delete a replica's data, and clone it again",
+		reinit_opts, 1, ARGS_WORDS_MAX, cmd_reinit, CMD_REINIT },
+	{ "stop", "[CLUSTER_NAME] [MEMBER_NAMES]...",
+		"Stop PostgreSQL on members, or on the whole cluster", stop_opts, 0, ARGS_WORDS_MAX,
+		cmd_stop, CMD_STOP_CLUSTER },
+	{ "start", "[CLUSTER_NAME] [MEMBER_NAMES]...", "Start what the command stop has stopped",
+		start_opts, 0, ARGS_WORDS_MAX, cmd_start, CMD_START_CLUSTER },
+	{ "pause", "[CLUSTER_NAME]", "Disable auto failover", pause_opts, 0, 1, cmd_pause,
+		CMD_PAUSE },
+	{ "resume", "[CLUSTER_NAME]", "Resume auto failover", pause_opts, 0, 1, cmd_resume,
+		CMD_RESUME },
+	{ "flush", "CLUSTER_NAME [MEMBER_NAMES]... {restart|switchover}",
+		"Cancel a scheduled restart or switchover", member_opts, 2, ARGS_WORDS_MAX,
+		cmd_flush, CMD_FLUSH },
+	HEADING("Back up and restore"),
 	{ "backup", "{now|list|verify|new-repository|set-aside} [CLUSTER_NAME]",
 		"Take, list or verify backups, or repair the repository", backup_opts, 0, 2,
 		cmd_backup, CMD_BACKUP },
-	{ "connect", "[CLUSTER_NAME]", "Print connection strings that survive a failover",
-		connect_opts, 0, 1, cmd_connect, CMD_NONE },
-	{ "demote-cluster", "[CLUSTER_NAME]", "Demote cluster to a standby cluster", demote_opts, 0,
-		1, cmd_demote_cluster, CMD_DEMOTE_CLUSTER },
-	{ "doctor", "[CLUSTER_NAME]", "Find mistakes in the setup before they cause an outage",
-		doctor_opts, 0, 1, cmd_doctor, CMD_NONE },
-	{ "dsn", "[CLUSTER_NAME]", "Generate a dsn for the provided member", dsn_opts, 0, 1,
-		cmd_dsn, CMD_NONE },
-	{ "edit-config", "[CLUSTER_NAME]", "Edit cluster configuration", edit_opts, 0, 1,
-		cmd_edit_config, CMD_EDIT_CONFIG },
-	{ "events", "[CLUSTER_NAME]", "Show the events of all members in one timeline", events_opts,
-		0, 1, cmd_events, CMD_NONE },
-	{ "failover", "[CLUSTER_NAME]", "Failover to a replica", failover_opts, 0, 1, cmd_failover,
-		CMD_FAILOVER },
-	{ "flush", "CLUSTER_NAME [MEMBER_NAMES]... {restart|switchover}",
-		"Discard scheduled events", member_opts, 2, ARGS_WORDS_MAX, cmd_flush, CMD_FLUSH },
+	{ "restore", "[CLUSTER_NAME]", "Restore the whole cluster to a point in time", restore_opts,
+		0, 1, cmd_restore, CMD_RESTORE },
+	HEADING("Upgrade"),
+	{ "pg-upgrade", "[CLUSTER_NAME]", "Upgrade PostgreSQL to a new major version",
+		pg_upgrade_opts, 0, 1, cmd_pg_upgrade, CMD_PG_UPGRADE },
+	{ "upgrade", "[CLUSTER_NAME]",
+		"Run the newly installed pgregent, without a restart of PostgreSQL", upgrade_opts,
+		0, 1, cmd_upgrade, CMD_AGENT_UPGRADE },
+	HEADING("Monitor"),
 	{ "generate", "{prometheus|alerts|haproxy|ca} [CLUSTER_NAME]",
 		"Print a configuration for Prometheus or HAProxy", generate_opts, 0, 2,
 		cmd_generate, CMD_NONE },
 	{ "health", "[CHECK]", "Run a health check against the agent on this node", health_opts, 0,
 		1, cmd_health, CMD_NONE },
-	{ "history", "[CLUSTER_NAME]", "Show the history of failovers/switchovers", format_opts, 0,
-		1, cmd_history, CMD_NONE },
-	{ "list", "[CLUSTER_NAMES]...", "List the members of a cluster", list_opts, 0,
-		ARGS_WORDS_MAX, cmd_list, CMD_NONE },
-	{ "pause", "[CLUSTER_NAME]", "Disable auto failover", pause_opts, 0, 1, cmd_pause,
-		CMD_PAUSE },
-	{ "pg-upgrade", "[CLUSTER_NAME]", "Upgrade PostgreSQL to a new major version",
-		pg_upgrade_opts, 0, 1, cmd_pg_upgrade, CMD_PG_UPGRADE },
-	{ "promote-cluster", "[CLUSTER_NAME]", "Promote a standby cluster", promote_opts, 0, 1,
-		cmd_promote_cluster, CMD_PROMOTE_CLUSTER },
-	{ "query", "[CLUSTER_NAME]", "Query a PostgreSQL member", query_opts, 0, 1, cmd_query,
-		CMD_NONE },
-	{ "reinit", "CLUSTER_NAME [MEMBER_NAMES]...", "Reinitialize cluster member", reinit_opts, 1,
-		ARGS_WORDS_MAX, cmd_reinit, CMD_REINIT },
-	{ "reload", "CLUSTER_NAME [MEMBER_NAMES]...", "Reload cluster member configuration",
-		member_opts, 1, ARGS_WORDS_MAX, cmd_reload, CMD_RELOAD },
-	{ "remove", "CLUSTER_NAME", "Remove cluster from DCS", format_opts, 1, 1, cmd_remove,
-		CMD_REMOVE },
 	{ "report", "[CLUSTER_NAME]", "Pack status, configuration and logs for a bug report",
 		report_opts, 0, 1, cmd_report, CMD_NONE },
-	{ "restart", "CLUSTER_NAME [MEMBER_NAMES]...", "Restart cluster member", restart_opts, 1,
-		ARGS_WORDS_MAX, cmd_restart, CMD_RESTART },
-	{ "restore", "[CLUSTER_NAME]", "Restore the whole cluster to a point in time", restore_opts,
-		0, 1, cmd_restore, CMD_RESTORE },
-	{ "resume", "[CLUSTER_NAME]", "Resume auto failover", pause_opts, 0, 1, cmd_resume,
-		CMD_RESUME },
-	{ "show-config", "[CLUSTER_NAME]", "Show cluster configuration", group_opts, 0, 1,
-		cmd_show_config, CMD_NONE },
-	{ "start", "[CLUSTER_NAME] [MEMBER_NAMES]...", "Start what the command stop has stopped",
-		start_opts, 0, ARGS_WORDS_MAX, cmd_start, CMD_START_CLUSTER },
-	{ "status", "[CLUSTER_NAME]", "Show the health of the cluster, and what is wrong",
-		status_opts, 0, 1, cmd_status, CMD_NONE },
-	{ "stop", "[CLUSTER_NAME] [MEMBER_NAMES]...",
-		"Stop PostgreSQL on members, or on the whole cluster", stop_opts, 0, ARGS_WORDS_MAX,
-		cmd_stop, CMD_STOP_CLUSTER },
-	{ "switchover", "[CLUSTER_NAME]", "Switchover to a replica", switchover_opts, 0, 1,
-		cmd_switchover, CMD_SWITCHOVER },
-	{ "topology", "[CLUSTER_NAMES]...", "Prints ASCII topology for given cluster",
-		topology_opts, 0, ARGS_WORDS_MAX, cmd_topology, CMD_NONE },
-	{ "ui", "[CLUSTER_NAME]", "Print a link that logs a browser in to the web page", ui_opts, 0,
-		1, cmd_ui, CMD_NONE },
-	{ "upgrade", "[CLUSTER_NAME]",
-		"Switch this node's agent to the installed version; PostgreSQL keeps running",
-		upgrade_opts, 0, 1, cmd_upgrade, CMD_AGENT_UPGRADE },
+	HEADING("Manage a second site or a standby cluster"),
+	{ "promote-cluster", "[CLUSTER_NAME]", "Promote a standby cluster", promote_opts, 0, 1,
+		cmd_promote_cluster, CMD_PROMOTE_CLUSTER },
+	{ "demote-cluster", "[CLUSTER_NAME]", "Demote cluster to a standby cluster", demote_opts, 0,
+		1, cmd_demote_cluster, CMD_DEMOTE_CLUSTER },
+	HEADING("Other commands"),
+	{ "topology", "[CLUSTER_NAMES]...",
+		"Show the members as a tree of who replicates from whom", topology_opts, 0,
+		ARGS_WORDS_MAX, cmd_topology, CMD_NONE },
+	{ "history", "[CLUSTER_NAME]", "Show the history of failovers/switchovers", format_opts, 0,
+		1, cmd_history, CMD_NONE },
+	{ "dsn", "[CLUSTER_NAME]", "Print the host and port of one member", dsn_opts, 0, 1, cmd_dsn,
+		CMD_NONE },
 	{ "version", "[CLUSTER_NAME] [MEMBER_NAMES]...", "Output version of the tool or a cluster",
-		group_opts, 0, ARGS_WORDS_MAX, cmd_version, CMD_NONE },
-	{ "why", "[MEMBER|RULE|CONDITION]...",
-		"Explain the state of the cluster or a member, or a rule", why_opts, 0,
-		ARGS_WORDS_MAX, cmd_why, CMD_NONE },
+		show_opts, 0, ARGS_WORDS_MAX, cmd_version, CMD_NONE },
+	{ "remove", "CLUSTER_NAME", "Remove cluster from DCS", format_opts, 1, 1, cmd_remove,
+		CMD_REMOVE },
+	{ NULL, NULL, NULL, NULL, 0, 0, NULL, CMD_NONE },
 };
 #pragma GCC diagnostic pop
 
 static const char *prog_name = "pgregentctl";
-static const struct command *current;
-
-static void print_options(const struct opt *opts)
-{
-	printf("\nOptions:\n");
-	for (const struct opt *o = opts; o->name != NULL; o++) {
-		char left[64];
-		if (o->letter != '\0' && o->name[1] == '\0')
-			(void)snprintf(left, sizeof(left), "-%c", o->letter);
-		else if (o->letter != '\0')
-			(void)snprintf(left, sizeof(left), "-%c, --%s%s", o->letter, o->name,
-				o->takes_value ? " TEXT" : "");
-		else
-			(void)snprintf(left, sizeof(left), "--%s%s", o->name,
-				o->takes_value ? " TEXT" : "");
-		printf("  %-26s %s", left, o->help);
-		if (o->choices != NULL) /* completions read them here */
-			printf(" (%s)", o->choices);
-		printf("\n");
-	}
-}
-
-static void print_notes(const char *command)
-{
-	const char *text = command_notes(command);
-	for (const char *p = text != NULL ? text : ""; *p != '\0';) {
-		size_t n = strcspn(p, "\n");
-		printf("%s%s%.*s\n", p == text ? "\n" : "", n > 0 ? "  " : "", (int)n, p);
-		p += n + (p[n] == '\n');
-	}
-}
-
-static void print_help(void)
-{
-	usage_print(stdout);
-	if (current != NULL) {
-		printf("\n  %s\n", current->help);
-		print_notes(current->name);
-		print_options(current->opts);
-		return;
-	}
-	print_options(global_opts);
-	printf("\nCommands:\n");
-	for (size_t i = 0; i < ARRAY_LEN(commands); i++)
-		printf("  %-18s %s\n", commands[i].name, commands[i].help);
-	print_notes("");
-}
 
 static enum log_level level_of_environment(void)
 {
@@ -365,10 +332,10 @@ static void write_log(const struct log_record *r)
 
 static const struct command *find_command(const char *name)
 {
-	for (size_t i = 0; i < ARRAY_LEN(commands); i++)
-		if (strcmp(commands[i].name, name) == 0)
-			return &commands[i];
-	fail_usage("No such command '%s'.", name);
+	for (const struct command *cmd = commands; cmd->help != NULL; cmd++)
+		if (str_eq(cmd->name, name))
+			return cmd;
+	help_fail_unknown(commands, name);
 }
 
 static void take_group(struct ctl *c, const struct args *a)
@@ -380,28 +347,45 @@ static void take_group(struct ctl *c, const struct args *a)
 	c->group = (int)n;
 }
 
+/* These commands take the cluster's name as their first word, and members after it. */
+static bool needs_cluster_word(const struct command *cmd)
+{
+	return str_starts(cmd->words, CLUSTER_WORD) || strstr(cmd->words, "MEMBER_NAMES") != NULL;
+}
+
+/* patronictl requires the cluster's name for some commands, and pgregentctl for none. Returns how
+ * many words must be given. */
+static unsigned set_usage(const struct ctl *c, const struct command *cmd)
+{
+	static char words[128];
+	bool relaxed = !c->as_patronictl && str_starts(cmd->words, CLUSTER_WORD);
+	if (relaxed)
+		put_format(words, sizeof(words), "[" CLUSTER_WORD "]%s",
+			cmd->words + strlen(CLUSTER_WORD));
+	usage_set(prog_name, cmd->name, relaxed ? words : cmd->words);
+	return cmd->min_words - relaxed;
+}
+
 static void run(struct ctl *c, const struct command *cmd, int argc, char **argv)
 {
 	static struct args a;
 	struct err err = ERR_INIT;
-	current = cmd;
+	unsigned min_words = set_usage(c, cmd);
 	c->command = cmd->row;
-	usage_set(prog_name, cmd->name, cmd->words);
-	if (cmd->run ==
-		cmd_status) /* For a monitoring system, 1 and 2 are verdicts and 3 is an error. */
-		fail_context("", 3);
-	if (cmd->run == cmd_doctor) /* 1 means that there are findings. */
+	/* For a monitoring system, 1 and 2 are the verdicts of these two, and 3 is an error. */
+	if (cmd->run == cmd_status || cmd->run == cmd_doctor)
 		fail_context("", 3);
 	enum err_code rc = args_read(&a, cmd->opts, false, argc, argv, &err);
 	if (args_has(&a, "help")) {
-		print_help();
+		help_print_command(cmd);
 		return;
 	}
 	if (rc != ERR_OK)
 		fail_usage("%s", err.text);
-	if (a.word_count < cmd->min_words)
-		fail_usage("Missing argument '%s'.",
-			a.word_count == 0 ? "CLUSTER_NAME" : "{restart|switchover}");
+	if (a.word_count < min_words)
+		fail_usage("Missing argument '%s'.", a.word_count == 0 && c->as_patronictl
+							     ? CLUSTER_WORD
+							     : "{restart|switchover}");
 	if (a.word_count > cmd->max_words)
 		fail_usage("Got unexpected extra argument (%s)", a.words[cmd->max_words]);
 	take_group(c, &a);
@@ -410,6 +394,10 @@ static void run(struct ctl *c, const struct command *cmd, int argc, char **argv)
 		return;
 	}
 	source_open(c);
+	/* Without any word, version is about this program. */
+	if (!c->as_patronictl && needs_cluster_word(cmd) &&
+		(a.word_count > 0 || cmd->run != cmd_version))
+		cluster_word_complete(c, &a, min_words);
 	cmd->run(c, &a);
 	source_close(c);
 }
@@ -440,12 +428,13 @@ int main(int argc, char **argv)
 	argc -= 1 + global.consumed;
 	argv += 1 + global.consumed;
 	if (args_has(&global, "help") || (argc == 0 && global.consumed == 0)) {
-		print_help();
+		help_print_all(commands, global_opts);
 		return 0;
 	}
 	if (argc == 0)
 		fail_usage("Missing command.");
 	c.prog = prog_name;
+	c.as_patronictl = str_starts(prog_name, "patronictl");
 	c.config_path = given(&global, "config-file", "PATRONICTL_CONFIG_FILE");
 	c.dcs_url = given(&global, "dcs-url", "DCS_URL");
 	c.insecure = args_has(&global, "insecure");

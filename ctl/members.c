@@ -9,6 +9,8 @@
 #include "common/ext/json.h"
 #include "common/ext/yaml.h"
 #include "ctl/ctl.h"
+#include "ctl/explain/text.h"
+#include "ctl/groups.h"
 
 #define REASON_MAX 50 /* a longer line is hidden in the box */
 #define TABLE_MAX  (4 * 1024 * 1024)
@@ -311,6 +313,25 @@ static void tree_rows(struct tree *t, const json_t *members)
 	/* A loop of replicatefrom hangs nowhere: show it all the same. */
 	for (i = 0; i < count; i++)
 		hang(t, json_array_get(members, i), i, 1);
+}
+
+void members_print_upstreams(const struct view *v)
+{
+	json_auto_t *rows = json_array();
+	size_t index;
+	json_t *m;
+	json_array_foreach(json_object_get(v->doc, "members"), index, m)
+	{
+		const struct view *own = groups_view_of(v, m);
+		const char *parent = member_is_leader(m) ? "" : parent_of(own, m);
+		json_t *row = json_pack("{s:s,s:s,s:s,s:s,s:s?}", "cluster", v->scope, "name",
+			member_str(m, "name"), "role", member_str(m, "role"), "state",
+			member_str(m, "state"), "upstream", parent[0] != '\0' ? parent : NULL);
+		if (own->group >= 0)
+			(void)json_object_set_new(row, "group", json_integer(own->group));
+		(void)json_array_append_new(rows, row);
+	}
+	text_print_json(rows, true);
 }
 
 static void print_lacking_slots(FILE *to, const json_t *m)

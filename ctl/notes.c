@@ -13,16 +13,16 @@ static const struct {
 		"  -s ttl=30                 set a cluster setting\n"
 		"  -s synchronous_mode=on    the value null removes a setting\n"
 		"Members apply a change at once. `list` marks the members that need a restart;\n"
-		"`restart CLUSTER --pending` restarts them. A member's own file takes "
+		"`restart --pending` restarts them. A member's own file takes "
 		"precedence." },
 	{ "restart",
 		"Restarts PostgreSQL, not the agent. Replicas restart first and the leader last\n"
 		"(the reverse after lowering max_connections). Stops at the first failure.\n"
-		"  restart CLUSTER --pending               only members with a pending restart\n"
-		"  restart CLUSTER --rolling               a new minor version or pending "
+		"  restart --pending               only members with a pending restart\n"
+		"  restart --rolling               a new minor version or pending "
 		"settings,\n"
-		"                                          with a switchover for the leader\n"
-		"  restart CLUSTER MEMBER --scheduled 2031-01-01T03:00+01:00\n"
+		"                                  with a switchover for the leader\n"
+		"  restart MEMBER --scheduled 2031-01-01T03:00+01:00\n"
 		"A time in the past is refused; it does not mean tomorrow." },
 	{ "list", "Lag is in MB. TL is the timeline ID, which increases with each promotion." },
 	{ "topology",
@@ -105,14 +105,9 @@ static const struct {
 	{ "reload", "Makes the member read its configuration file again." },
 	{ "", "Without options, pgregentctl uses the agent on this node; with -c it reads the "
 	      "DCS.\n"
-	      "\n"
-	      "When something is wrong:\n"
-	      "  pgregentctl why               the cause, and what to do\n"
-	      "To shut down a node:\n"
-	      "  pgregentctl switchover        if it is the leader; then stop its service\n"
-	      "To change a PostgreSQL parameter:\n"
-	      "  pgregentctl edit-config -p max_connections=150\n"
-	      "  pgregentctl restart CLUSTER --pending" },
+	      "The cluster's name is needed only where there are several.\n"
+	      "COMMAND --help describes a command. `pgregent --help` lists the commands that\n"
+	      "create a cluster, and that add and remove nodes." },
 };
 
 const char *command_notes(const char *command)

@@ -415,6 +415,21 @@ const char *source_scope_of(struct ctl *c, const struct args *a)
 	return source_scope(c, a->word_count > 0 ? a->words[0] : NULL);
 }
 
+bool source_may_be_cluster(struct ctl *c, const char *word)
+{
+	const char *own = json_path_str(c->tree, "scope");
+	if (str_eq(own, word) || (c->store && own == NULL))
+		return true;
+	if (c->store)
+		return false;
+	struct found named = search(word, NULL), all = search(NULL, NULL);
+	buf_done(&named.all);
+	buf_done(&all.all);
+	return named.count + named.ended > 0 ||
+	       (own == NULL && all.count != 1 &&
+		       (all.count > 1 || access(AGENT_CONFIG, R_OK) != 0));
+}
+
 void source_socket(struct ctl *c, const char *word)
 {
 	const char *scope =

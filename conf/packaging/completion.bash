@@ -30,7 +30,7 @@ _pgregentctl() {
 	elif [[ $cur == -* ]]; then
 		mapfile -t COMPREPLY < <(compgen -W "$(sed -n '/^Options:/,/^$/p' <<<"$help" | grep -oE '^  -[^ ]+( --[^ ]+)?' | tr -d ,)" -- "$cur")
 	elif [ -z "$command" ]; then
-		mapfile -t COMPREPLY < <(compgen -W "$(sed -n '/^Commands:/,/^$/s/^  \([a-z-]*\) .*/\1/p' <<<"$help")" -- "$cur")
+		mapfile -t COMPREPLY < <(compgen -W "$(sed -n '/^Options:/q; s/^  \([a-z][a-z-]*\) .*/\1/p' <<<"$help")" -- "$cur")
 	fi
 }
 complete -F _pgregentctl pgregentctl patronictl

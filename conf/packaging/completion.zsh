@@ -30,7 +30,8 @@ else
 	local inside=''
 	for line in "${(@f)help}"; do
 		if [[ $line == *: && $line != ' '* ]]; then
-			inside=${line%:}
+			# The commands are listed under several headings, before the options.
+			[[ $line == Options: ]] && inside=Options || inside=Commands
 		elif [[ -z $line ]]; then
 			inside=''
 		elif [[ $inside == $section && $line == '  '* ]]; then

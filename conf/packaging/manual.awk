@@ -86,10 +86,13 @@ usage {
 	say(plain($0))
 	next
 }
-/^(Options|Commands):$/ {
+# Every other heading of a program's help is that of a group of commands.
+/^Options:$/ || (kind == "help" && /^[A-Z].*:$/) {
 	verbatim(0)
-	if (kind == "help")
-		print ".SH " toupper(substr($0, 1, length($0) - 1))
+	if (kind == "help" && /^Options:$/)
+		print ".SH OPTIONS"
+	else if (kind == "help")
+		print (groups++ ? "" : ".SH COMMANDS\n") ".SS " plain(substr($0, 1, length($0) - 1))
 	list = 1
 	headless = 0
 	next

@@ -43,7 +43,7 @@ help() {
 {
 	head_of pgregentctl 1 "look at a PostgreSQL cluster and steer it"
 	help pgregentctl "" | roff help
-	for command in $("$programs/pgregentctl" --help | sed -n '/^Commands:/,/^$/s/^  \([a-z-]*\) .*/\1/p'); do
+	for command in $("$programs/pgregentctl" --help | sed -n '/^Options:/q; s/^  \([a-z][a-z-]*\) .*/\1/p'); do
 		printf '.SH %s\n' "$command" | tr '[:lower:]' '[:upper:]'
 		help pgregentctl "$command" | roff command
 	done

@@ -544,6 +544,9 @@ void cmd_restore(struct ctl *c, const struct args *a)
 		.f = { .route = "/pgregent/restore", .decode = decode, .show = show, .arg = &r } };
 	if (args_has(a, "to") + args_has(a, "undo") + args_has(a, "finish") > 1)
 		fail_usage("Only one of --to, --undo and --finish is allowed.");
+	if (args_has(a, "format") &&
+		(args_has(a, "to") || args_has(a, "undo") || args_has(a, "finish")))
+		fail_usage("Option '--format' is not for --to, --undo or --finish.");
 	if (!args_has(a, "to") && (args_has(a, "check") || args_has(a, "timeline")))
 		fail_usage("Options '--check' and '--timeline' need --to TARGET.");
 	follow_open(&r.f, c, a, "restore", &r.v);
@@ -554,7 +557,7 @@ void cmd_restore(struct ctl *c, const struct args *a)
 	else if (args_has(a, "finish"))
 		finish(&r);
 	else
-		show(&r);
+		follow_print_state(&r.f);
 	follow_close(&r.f);
 	source_done(&r.v);
 }

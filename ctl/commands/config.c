@@ -316,8 +316,10 @@ void cmd_edit_config(struct ctl *c, const struct args *a)
 		operations_ask(&v, command_of_config(v.config, config), NULL);
 		if (from_stdin && !force)
 			printf("Use --force option to apply changes\n");
-		else if (force || prompt_confirm("Apply these changes?"))
+		if (force || (!from_stdin && prompt_confirm("Apply these changes?")))
 			write_config(c, &v, config);
+		else
+			fail_at_exit(c);
 	}
 	json_decref(config);
 	source_done(&v);

@@ -13,6 +13,8 @@
 #include "ctl/operations.h"
 #include "ctl/when.h"
 
+#define LEADER_WAIT_MS 5000
+
 struct handover {
 	struct ctl *c;
 	const struct args *a;
@@ -208,6 +210,10 @@ static void fall_back(struct handover *h, const struct answer *ans)
 	if (text == NULL || source_write(h->c, DCS_SET_FAILOVER, text, DCS_ANY) != DCS_OK)
 		fail("Could not write the request to the DCS");
 	members_print(&h->v, TABLE_PRETTY, false, false);
+	if (h->at[0] == '\0' && !h->c->as_patronictl)
+		fail("The request is in the DCS, and its result is not known. Check '%s list' "
+		     "before you try again",
+			h->c->prog);
 }
 
 static void report(struct handover *h, const struct answer *ans)
@@ -225,6 +231,7 @@ static void report(struct handover *h, const struct answer *ans)
 	printf("%s %s, details: %ld, %s\n", h->switchover ? "Switchover" : "Failover",
 		ans->code == REPLY_OUTCOME_UNKNOWN ? "result unknown" : "failed", ans->status,
 		ans->body);
+	fail_at_exit(h->c);
 }
 
 /* Without a named candidate, any member may be the one that is promoted. */
@@ -281,6 +288,22 @@ static void ask(struct handover *h)
 	answer_done(&ans);
 }
 
+/* A repeated command has nothing to do. The candidate is asked, because the view of this node's
+ * agent may be outdated. */
+static bool is_done_already(const struct handover *h)
+{
+	const char *candidate = args_value(h->a, "candidate");
+	const json_t *m = member_find(&h->v, h->v.leader);
+	struct answer ans;
+	if (h->c->as_patronictl || m == NULL || !str_eq(candidate, h->v.leader) ||
+		args_has(h->a, "leader") || args_has(h->a, "scheduled"))
+		return false;
+	rest_call(h->c, m, "GET", "/leader", NULL, LEADER_WAIT_MS, &ans);
+	bool leads = ans.status == 200;
+	answer_done(&ans);
+	return leads;
+}
+
 static void handover(struct ctl *c, const struct args *a, bool switchover)
 {
 	struct handover h = { .c = c,
@@ -295,6 +318,11 @@ static void handover(struct ctl *c, const struct args *a, bool switchover)
 	source_read(c, scope, &h.v);
 	printf("Current cluster topology\n");
 	members_print(&h.v, TABLE_PRETTY, false, false);
+	if (is_done_already(&h)) {
+		printf("Member %s is already the leader of cluster %s\n", h.v.leader, h.v.scope);
+		source_done(&h.v);
+		return;
+	}
 	operations_ask(&h.v, c->command, args_value(a, "candidate"));
 	choose_leader(&h);
 	choose_candidate(&h);

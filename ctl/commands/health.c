@@ -4,6 +4,7 @@
 
 #include "common/core/str.h"
 #include "ctl/ctl.h"
+#include "ctl/explain/text.h"
 
 #define ASK_MS 3000
 
@@ -18,7 +19,14 @@ void cmd_health(struct ctl *c, const struct args *a)
 	rest_call(c, NULL, "GET", path, NULL, ASK_MS, &ans);
 	if (ans.status == 0)
 		fail("The agent at %s does not respond: %s", c->socket, ans.body);
-	printf("%s: %ld\n", check, ans.status);
+	json_auto_t *doc = json_pack("{s:s,s:i,s:b}", "check", check, "status", (int)ans.status,
+		"ok", ans.status == 200);
+	if (args_want_json(a) && doc == NULL)
+		fail("The name of the check is not valid UTF-8");
+	if (args_want_json(a))
+		text_print_json(doc, false);
+	else
+		printf("%s: %ld\n", check, ans.status);
 	c->status = ans.status != 200;
 	answer_done(&ans);
 }

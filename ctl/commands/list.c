@@ -11,6 +11,7 @@
 #include "common/ext/json.h"
 #include "common/ext/yaml.h"
 #include "ctl/ctl.h"
+#include "ctl/explain/text.h"
 #include "ctl/groups.h"
 
 #define PATRONI_VERSION "4.1.4"
@@ -25,13 +26,18 @@ static void list_round(struct ctl *c, const struct args *a, bool tree)
 		names = own;
 		count = own[0] != NULL || !c->store ? 1 : 0;
 	}
-	if (count == 0)
+	if (count == 0) {
 		log_warning("Listing members: No cluster names were provided");
+		fail_at_exit(c);
+	}
 	for (unsigned i = 0; i < count; i++) {
 		struct view v;
 		groups_read(c, names[i], &v);
-		members_print(&v, table_format_of(args_value(a, "format")), args_has(a, "extended"),
-			tree);
+		if (tree && args_want_json(a))
+			members_print_upstreams(&v);
+		else
+			members_print(&v, table_format_of(args_value(a, "format")),
+				args_has(a, "extended"), tree);
 		source_done(&v);
 	}
 }
@@ -118,6 +124,11 @@ void cmd_show_config(struct ctl *c, const struct args *a)
 		if (size > LIMIT_DYNAMIC)
 			(void)fprintf(
 				stderr, "Warning: " CHANGE_OVER_LIMIT "\n", size, LIMIT_DYNAMIC);
+	}
+	if (args_want_json(a)) {
+		json_auto_t *none = json_object();
+		text_print_json(v.config != NULL ? v.config : none, false);
+	} else if (v.config != NULL) {
 		if (!yaml_write(v.config, &out))
 			fail("The configuration is too large");
 		printf("%s\n", buf_str(&out));
@@ -142,8 +153,13 @@ void cmd_dsn(struct ctl *c, const struct args *a)
 					 : member_has_role(m, role);
 		if (!fits || member_str(m, "host")[0] == '\0')
 			continue;
-		printf("host=%s port=%lld\n", member_str(m, "host"),
-			(long long)json_path_int(m, "port"));
+		json_auto_t *doc = json_pack("{s:s,s:s,s:I}", "name", member_str(m, "name"), "host",
+			member_str(m, "host"), "port", json_path_int(m, "port"));
+		if (args_want_json(a))
+			text_print_json(doc, false);
+		else
+			printf("host=%s port=%lld\n", member_str(m, "host"),
+				(long long)json_path_int(m, "port"));
 		source_done(&v);
 		return;
 	}
@@ -158,42 +174,65 @@ static bool is_named(const struct args *a, const char *name)
 	return a->word_count <= 1;
 }
 
-static void member_version(struct ctl *c, const json_t *m)
+static json_t *postgres_version(json_int_t n)
+{
+	if (n >= 100000)
+		return json_sprintf("%d.%d", (int)(n / 10000), (int)(n % 10000));
+	return n > 0 ? json_sprintf(
+			       "%d.%d.%d", (int)(n / 10000), (int)(n / 100 % 100), (int)(n % 100))
+		     : json_null();
+}
+
+static json_t *member_version(struct ctl *c, const json_t *m)
 {
 	struct answer ans;
-	const char *name = member_str(m, "name");
 	rest_call_url(c, member_str(m, "api_url"), "GET", NULL, VERSION_WAIT_MS, &ans);
-	json_t *doc = answer_json(&ans);
+	json_auto_t *doc = answer_json(&ans);
 	const char *version = json_path_str(doc, "patroni.version");
+	json_t *row = json_pack("{s:s,s:s?,s:o}", "name", member_str(m, "name"), "patroni", version,
+		"postgresql", postgres_version(json_path_int(doc, "server_version")));
 	if (version == NULL) {
-		printf("%s: failed to get version: %s\n", name,
-			ans.status == 0 ? ans.body : "the response has no version");
-	} else {
-		printf("%s: Patroni %s", name, version);
-		json_int_t n = json_path_int(doc, "server_version");
-		if (n >= 100000)
-			printf(" PostgreSQL %d.%d", (int)(n / 10000), (int)(n % 10000));
-		else if (n > 0)
-			printf(" PostgreSQL %d.%d.%d", (int)(n / 10000), (int)(n / 100 % 100),
-				(int)(n % 100));
-		printf("\n");
+		(void)json_object_set_new(row, "error",
+			json_string(ans.status == 0 ? ans.body : "the response has no version"));
+		fail_at_exit(c);
 	}
-	json_decref(doc);
 	answer_done(&ans);
+	return row;
+}
+
+static void print_member_version(const json_t *row)
+{
+	const char *postgres = json_path_str(row, "postgresql");
+	if (json_path_str(row, "patroni") == NULL)
+		printf("%s: failed to get version: %s\n", member_str(row, "name"),
+			member_str(row, "error"));
+	else
+		printf("%s: Patroni %s%s%s\n", member_str(row, "name"), member_str(row, "patroni"),
+			postgres != NULL ? " PostgreSQL " : "", postgres != NULL ? postgres : "");
 }
 
 void cmd_version(struct ctl *c, const struct args *a)
 {
-	printf("patronictl version %s\n", PATRONI_VERSION);
-	if (a->word_count == 0)
-		return;
-	struct view v;
-	printf("\n");
-	groups_read(c, a->words[0], &v);
+	struct view v = { .doc = NULL };
 	size_t index;
 	json_t *m;
-	json_array_foreach(json_object_get(v.doc, "members"), index,
-		m) if (member_str(m, "api_url")[0] != '\0' && is_named(a, member_str(m, "name")))
-		member_version(c, m);
+	bool json = args_want_json(a);
+	json_auto_t *doc = json_pack("{s:s,s:s,s:[]}", "pgregent", PGREGENT_VERSION, "patroni",
+		PATRONI_VERSION, "members");
+	if (!json)
+		printf("patronictl version %s\n%s", PATRONI_VERSION, a->word_count > 0 ? "\n" : "");
+	if (a->word_count > 0)
+		groups_read(c, a->words[0], &v);
+	json_array_foreach(json_object_get(v.doc, "members"), index, m)
+	{
+		if (member_str(m, "api_url")[0] == '\0' || !is_named(a, member_str(m, "name")))
+			continue;
+		json_t *row = member_version(c, m);
+		if (!json)
+			print_member_version(row);
+		(void)json_array_append_new(json_object_get(doc, "members"), row);
+	}
+	if (json)
+		text_print_json(doc, false);
 	source_done(&v);
 }

@@ -55,6 +55,7 @@ static bool reinit_one(
 	(void)json_object_set_new(body, "force", json_boolean(force));
 	(void)json_object_set_new(body, "from_leader", json_boolean(args_has(a, "from-leader")));
 	struct refusal refusal = { m, clock_boot_ms(), NULL, &ans, NULL };
+	int status_before = c->status;
 	rest_call(c, m, "POST", "/reinitialize", body, SHORT_WAIT_MS, &ans);
 	json_decref(body);
 	bool begun = ans.status == 200;
@@ -66,9 +67,10 @@ static bool reinit_one(
 		refusal_explain(c, &refusal);
 	bool busy = ans.code == REPLY_BUSY;
 	answer_done(&ans);
-	if (busy && !force && prompt_confirm("Do you want to cancel it and reinitialize anyway?"))
-		return reinit_one(c, a, scope, m, true);
-	return begun;
+	if (!busy || force || !prompt_confirm("Do you want to cancel it and reinitialize anyway?"))
+		return begun;
+	c->status = status_before;
+	return reinit_one(c, a, scope, m, true);
 }
 
 /* How far a member is that was asked to copy its data anew. */
@@ -197,6 +199,8 @@ static bool flush_at(struct ctl *c, const json_t *m)
 		printf("Failed: member=%s, status_code=%ld, (%s)\n", name, ans.status, ans.body);
 	else
 		(void)fprintf(stderr, "Warning: member %s: %s\n", name, ans.body);
+	if (ans.status == 404)
+		fail_at_exit(c);
 	(void)refusal_explain_access(name, &ans);
 	answer_done(&ans);
 	return ends;

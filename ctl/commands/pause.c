@@ -104,6 +104,7 @@ static void wait_all(struct ctl *c, const struct view *before, bool paused)
 		if (last) {
 			printf("%s members didn't recognized %s state after %lld seconds\n",
 				buf_str(&names), action, (long long)loop_wait);
+			fail_at_exit(c);
 			return;
 		}
 		interrupt_sleep(c, POLL_MS);
@@ -120,8 +121,14 @@ static void toggle(struct ctl *c, const struct args *a, bool paused)
 		fail(CHANGE_UNREADABLE, LIMIT_DCS_VALUE);
 	/* Members stay in maintenance mode if the DCS loses /config, so they are asked. */
 	bool lost = !paused && v.config == NULL;
-	if (!lost && document_paused(v.config) == paused)
-		fail(paused ? "Cluster is already paused" : "Cluster is not paused");
+	bool repeated = !lost && document_paused(v.config) == paused;
+	const char *already = paused ? "Cluster is already paused" : "Cluster is not paused";
+	if (repeated && c->as_patronictl)
+		fail("%s", already);
+	/* The request is sent all the same, because the view of this node's agent may be outdated.
+	 */
+	if (repeated)
+		printf("%s\n", already);
 	operations_ask(&v, c->command, NULL);
 	json_t *body = json_object();
 	(void)json_object_set_new(body, "pause", paused ? json_true() : json_null());
@@ -136,6 +143,8 @@ static void toggle(struct ctl *c, const struct args *a, bool paused)
 		wait_all(c, &v, paused);
 	else
 		printf("Success: cluster management is %s\n", paused ? "paused" : "resumed");
+	if (ans.status != 200)
+		fail_at_exit(c);
 	answer_done(&ans);
 	source_done(&v);
 }

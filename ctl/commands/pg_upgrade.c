@@ -470,6 +470,9 @@ static void check_options(const struct args *a)
 		"archive-ready", "keep-extensions", "terminate-transactions" };
 	if (args_has(a, "to") + args_has(a, "back") + args_has(a, "finish") > 1)
 		fail_usage("Only one of --to, --back and --finish is allowed.");
+	if (args_has(a, "format") &&
+		(args_has(a, "to") || args_has(a, "back") || args_has(a, "finish")))
+		fail_usage("Option '--format' is not for --to, --back or --finish.");
 	for (unsigned i = 0; i < ARRAY_LEN(of_to); i++) {
 		if (args_has(a, of_to[i]) && !args_has(a, "to"))
 			fail_usage("Option '--%s' needs --to VERSION.", of_to[i]);
@@ -491,7 +494,7 @@ void cmd_pg_upgrade(struct ctl *c, const struct args *a)
 	else if (args_has(a, "finish"))
 		finish(&r);
 	else
-		show(&r);
+		follow_print_state(&r.f);
 	follow_close(&r.f);
 	source_done(&r.v);
 }

@@ -146,6 +146,7 @@ static enum outcome restart_one(
 	} else if (ans.status == 409) {
 		printf("Failed: another restart is already scheduled on member %s\n", name);
 		result = RESTART_REFUSED;
+		fail_at_exit(c);
 	} else {
 		choice_report(c, "restart", name, &ans);
 		refusal_explain(c, &refusal);

@@ -5,6 +5,7 @@
 #include "common/ext/json.h"
 #include "common/model/web_login.h"
 #include "ctl/ctl.h"
+#include "ctl/explain/text.h"
 
 #define ASK_MS 5000
 
@@ -69,6 +70,17 @@ static void print_link(const json_t *page, int64_t duration_s)
 			stderr);
 }
 
+static void print_link_json(const json_t *page, int64_t duration_s)
+{
+	const char *secret = json_path_str(page, "secret");
+	json_auto_t *doc = json_pack("{s:s++,s:O?,s:I,s:O?}", "url",
+		json_path_or_empty(page, "url"), secret != NULL ? "#login=" : "",
+		secret != NULL ? secret : "", "expires_in_s", json_object_get(page, "expires_in_s"),
+		"duration_s", (json_int_t)duration_s, "fingerprint",
+		json_object_get(page, "fingerprint"));
+	text_print_json(doc, false);
+}
+
 void cmd_ui(struct ctl *c, const struct args *a)
 {
 	int64_t duration_s = option_seconds(a, "duration", WEB_LOGIN_MAX_S);
@@ -77,12 +89,18 @@ void cmd_ui(struct ctl *c, const struct args *a)
 	source_socket(c, a->word_count > 0 ? a->words[0] : NULL);
 	if (args_has(a, "logout")) {
 		json_auto_t *done = ask(c, "DELETE", NULL);
-		printf("Ended the logins and unused links of this node: %lld\n",
-			(long long)json_path_int(done, "ended"));
+		if (args_want_json(a))
+			text_print_json(done, false);
+		else
+			printf("Ended the logins and unused links of this node: %lld\n",
+				(long long)json_path_int(done, "ended"));
 		return;
 	}
 	duration_s = duration_s != 0 ? duration_s : WEB_LOGIN_DEFAULT_S;
 	json_auto_t *body = json_pack("{s:I}", "duration_s", (json_int_t)duration_s);
 	json_auto_t *page = ask(c, "POST", body);
-	print_link(page, duration_s);
+	if (args_want_json(a))
+		print_link_json(page, duration_s);
+	else
+		print_link(page, duration_s);
 }

@@ -160,11 +160,10 @@ static bool repeats_condition(const json_t *status, const json_t *event)
 }
 
 /* Conditions are left out: those that still hold were printed above. */
-static void print_recent_trouble(const json_t *status, const json_t *events, const char *member)
+static json_t *recent_trouble(const json_t *status, const json_t *events, const char *member)
 {
-	json_auto_t *recent = json_array();
+	json_t *recent = json_array(), *event;
 	size_t index;
-	json_t *event;
 	json_array_foreach(events, index, event)
 	{
 		if (is_trouble(event) && str_eq(member_str(event, "kind"), "event") &&
@@ -173,6 +172,12 @@ static void print_recent_trouble(const json_t *status, const json_t *events, con
 			(member == NULL || str_eq(member_str(event, "member"), member)))
 			json_array_append(recent, event);
 	}
+	return recent;
+}
+
+static void print_recent_trouble(const json_t *status, const json_t *events, const char *member)
+{
+	json_auto_t *recent = recent_trouble(status, events, member);
 	if (json_array_size(recent) == 0)
 		return;
 	print_heading("Latest warnings of the last 10 minutes (pgregentctl events has all)");
@@ -181,14 +186,19 @@ static void print_recent_trouble(const json_t *status, const json_t *events, con
 
 /* ---- the present ---- */
 
+static bool concerns(const json_t *condition, const char *member)
+{
+	const char *owner = json_path_str(condition, "member");
+	return member == NULL || owner == NULL || str_eq(owner, member);
+}
+
 static size_t print_conditions(const json_t *status, const char *member)
 {
 	const json_t *conditions = json_object_get(status, "conditions");
 	size_t shown = 0;
 	for (size_t i = 0; i < json_array_size(conditions); i++) {
 		const json_t *condition = json_array_get(conditions, i);
-		const char *owner = json_path_str(condition, "member");
-		if (member != NULL && owner != NULL && !str_eq(owner, member))
+		if (!concerns(condition, member))
 			continue;
 		printf("\n");
 		text_print_condition(status, condition);
@@ -306,8 +316,52 @@ static void why_member(const json_t *status, const json_t *events, const json_t 
 	print_recent_trouble(status, events, name);
 }
 
+/* Takes doc. Each word of the command line gets one line. */
+static void print_json(json_t *doc)
+{
+	if (doc == NULL)
+		fail("no memory");
+	text_print_json(doc, true);
+	json_decref(doc);
+}
+
+static json_t *last_change_json(const json_t *status, const json_t *events)
+{
+	const json_t *history = json_object_get(status, "history");
+	json_t *row = json_copy(json_array_get(history, json_array_size(history) - 1));
+	const json_t *change = change_of(events, row);
+	if (row != NULL)
+		json_object_set_new(row, "events",
+			change != NULL ? events_of_change(status, events, time_of(change))
+				       : json_array());
+	return row;
+}
+
+/* member: NULL = the whole cluster. */
+static void why_json(const json_t *status, const json_t *events, const json_t *member)
+{
+	const char *name = json_path_str(member, "name");
+	json_t *conditions = json_array(), *condition;
+	size_t index;
+	json_array_foreach(json_object_get(status, "conditions"), index, condition)
+	{
+		if (concerns(condition, name))
+			json_array_append(conditions, condition);
+	}
+	if (member != NULL)
+		print_json(json_pack("{s:s,s:s,s:O,s:o,s:O?,s:o}", "kind", "member", "name", name,
+			"member", member, "conditions", conditions, "last_lost_race",
+			last_named(events, EVENT_LEADER_RACE_LOST, name), "warnings",
+			recent_trouble(status, events, name)));
+	else
+		print_json(json_pack("{s:s,s:s,s:O?,s:o,s:o?,s:o}", "kind", "cluster", "name",
+			member_str(status, "scope"), "health", json_object_get(status, "health"),
+			"conditions", conditions, "last_change", last_change_json(status, events),
+			"warnings", recent_trouble(status, events, NULL)));
+}
+
 /* A member without a key is known by its event or by its replication slot. False: by neither. */
-static bool why_absent(const json_t *status, const json_t *events, const char *name)
+static bool why_absent(const json_t *status, const json_t *events, const char *name, bool json)
 {
 	const json_t *left = NULL, *missing = NULL;
 	char slot[LIMIT_SLOT_NAME];
@@ -328,6 +382,11 @@ static bool why_absent(const json_t *status, const json_t *events, const char *n
 	}
 	if (left == NULL && missing == NULL)
 		return false;
+	if (json) {
+		print_json(json_pack("{s:s,s:s,s:[O*],s:O?}", "kind", "absent_member", "name", name,
+			"conditions", missing, "left", left));
+		return true;
+	}
 	text_print(COLOUR_BOLD, "Member ");
 	text_print(COLOUR_BOLD, name);
 	text_paragraph(COLOUR_NONE, ": ", 0,
@@ -342,22 +401,39 @@ static bool why_absent(const json_t *status, const json_t *events, const char *n
 
 /* ---- words ---- */
 
-static bool explain_entry(const char *word)
+static bool explain_rule(const char *word, bool json)
+{
+	const struct rule_text *t = rule_text_of(word + (str_starts(word, "rule=") ? 5 : 0));
+	if (!json || t == NULL)
+		return why_write(stdout, word);
+	print_json(json_pack("{s:s,s:s,s:s,s:s,s:s}", "kind", "rule", "name", t->name, "title",
+		t->title, "message", t->says, "hint", t->act));
+	return true;
+}
+
+static bool explain_entry(const char *word, bool json)
 {
 	const char *equals = strchr(word, '=');
 	enum entry_id id = entry_named(equals != NULL ? equals + 1 : word);
 	if (id == ENTRY_NONE)
 		return false;
 	const struct entry *e = entry_of(id);
-	AUTO(buf) text = BUF_INIT(ENTRY_TEXT_BYTES);
+	AUTO(buf) message = BUF_INIT(ENTRY_TEXT_BYTES);
+	AUTO(buf) hint = BUF_INIT(ENTRY_TEXT_BYTES);
+	entry_render_template(e->message, &message);
+	entry_render_template(e->hint, &hint);
+	if (json) {
+		print_json(json_pack("{s:s,s:s,s:s,s:s,s:s}", "kind",
+			e->is_condition ? "condition" : "event", "name", e->name, "level",
+			entry_level_word(e->level), "message", buf_str(&message), "hint",
+			buf_str(&hint)));
+		return true;
+	}
 	printf("%s: %s of level %s\n", e->name, e->is_condition ? "a condition" : "an event",
 		entry_level_word(e->level));
-	entry_render_template(e->message, &text);
-	text_paragraph(COLOUR_NONE, "Message:", INDENT, buf_str(&text));
-	buf_reset(&text);
-	entry_render_template(e->hint, &text);
-	if (text.len > 0)
-		text_paragraph(COLOUR_NONE, "To do:", INDENT, buf_str(&text));
+	text_paragraph(COLOUR_NONE, "Message:", INDENT, buf_str(&message));
+	if (hint.len > 0)
+		text_paragraph(COLOUR_NONE, "To do:", INDENT, buf_str(&hint));
 	return true;
 }
 
@@ -375,7 +451,7 @@ static _Noreturn void fail_unknown(const json_t *status, const char *word)
 	fail("%s", buf_str(&text));
 }
 
-static void why_live(struct ctl *c, const char *cluster, const char *word)
+static void why_live(struct ctl *c, const char *cluster, const char *word, bool json)
 {
 	char context[LIMIT_NAME + 80] = "";
 	if (word != NULL)
@@ -388,24 +464,28 @@ static void why_live(struct ctl *c, const char *cluster, const char *word)
 	json_auto_t *events = gather_events(c, status, NULL);
 	const json_t *member = status_member(status, word);
 	fail_context("", 1);
-	if (member != NULL)
+	bool whole = word == NULL || str_eq(word, json_path_str(status, "scope"));
+	if (json && (member != NULL || whole))
+		why_json(status, events, member);
+	else if (member != NULL)
 		why_member(status, events, member);
-	else if (word == NULL || str_eq(word, json_path_str(status, "scope")))
+	else if (whole)
 		why_cluster(status, events);
-	else if (!why_absent(status, events, word))
+	else if (!why_absent(status, events, word, json))
 		fail_unknown(status, word);
 	source_close(c);
 	*c = (struct ctl){ .prog = c->prog,
 		.config_path = c->config_path,
 		.dcs_url = c->dcs_url,
 		.insecure = c->insecure,
+		.as_patronictl = c->as_patronictl,
 		.group = c->group };
 }
 
 /* Members are often named n1 or a2, and rules N1 or A2. A word that is written as the log writes a
  * rule is that rule. Any other spelling is a member if there is one, and the rule otherwise. An
  * error ends a run of pgregentctl, so a child process looks for the member. */
-static bool explain_namesake(struct ctl *c, const char *cluster, const char *word)
+static bool explain_namesake(struct ctl *c, const char *cluster, const char *word, bool json)
 {
 	const struct rule_text *rule = rule_text_of(word);
 	int status;
@@ -416,7 +496,7 @@ static bool explain_namesake(struct ctl *c, const char *cluster, const char *wor
 	if (pid == 0) {
 		if (freopen("/dev/null", "w", stderr) == NULL)
 			_exit(1);
-		why_live(c, cluster, word);
+		why_live(c, cluster, word, json);
 		_exit(fflush(stdout) != 0);
 	}
 	return pid > 0 && waitpid(pid, &status, 0) == pid && status == 0;
@@ -425,14 +505,15 @@ static bool explain_namesake(struct ctl *c, const char *cluster, const char *wor
 void cmd_why(struct ctl *c, const struct args *a)
 {
 	const char *cluster = args_value(a, "cluster"), *member = args_value(a, "member");
+	bool json = args_want_json(a);
 	if (a->word_count == 0 || member != NULL)
-		why_live(c, cluster, member);
+		why_live(c, cluster, member, json);
 	for (unsigned i = 0; i < a->word_count; i++) {
 		const char *word = a->words[i];
-		if (i > 0 || member != NULL)
+		if (!json && (i > 0 || member != NULL))
 			printf("\n");
-		if (!explain_namesake(c, cluster, word) && !why_write(stdout, word) &&
-			!explain_entry(word))
-			why_live(c, cluster, word);
+		if (!explain_namesake(c, cluster, word, json) && !explain_rule(word, json) &&
+			!explain_entry(word, json))
+			why_live(c, cluster, word, json);
 	}
 }

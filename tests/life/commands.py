@@ -39,8 +39,8 @@ def ctl(site: Site, *words: object, **more) -> Order:
 
 
 def says_success(command: Command) -> bool:
-    """As with patronictl, these commands exit with 0 after a refusal too."""
-    return command.ok and "Success" in command.output and not re.search(r"Failed: |failed, details", command.output)
+    """Status 0 alone is not enough: a command that had nothing to do exits with it too."""
+    return command.ok and "Success" in command.output
 
 
 def ask(host: Host, query: str):

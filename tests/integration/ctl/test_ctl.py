@@ -53,7 +53,7 @@ def test_ctl(pair):
     assert c.store.json("config")["postgresql"]["parameters"]["ext.guc"] == 1
     assert ctl.ok("edit-config", "-s", "ttl=7", "--force") == "Not changed\n"
     assert "ttl: 7" in ctl.ok("show-config")
-    assert "Use --force option" in ctl.ok("edit-config", "--apply", "-", text="ttl: 9\n")
+    assert "Use --force option" in ctl.fails("edit-config", "--apply", "-", text="ttl: 9\n")
     assert c.store.json("config")["ttl"] == 7
     ctl.ok("edit-config", "-p", "ext.guc=null", text="y\n")
     assert "ext.guc" not in c.store.json("config")["postgresql"]["parameters"]
@@ -62,7 +62,8 @@ def test_ctl(pair):
     out = ctl.ok("pause", "--wait")
     assert out.endswith("Success: cluster management is paused\n") and "'pause' request sent" in out
     assert "Maintenance mode: on" in ctl.ok("list")
-    r = ctl.run("pause")
+    assert ctl.ok("pause").startswith("Cluster is already paused\n")
+    r = ctl.run("pause", name="patronictl")
     assert r.returncode == 1 and r.stderr == b"Error: Cluster is already paused\n"
     assert "resumed" in ctl.ok("resume", "--wait")
 

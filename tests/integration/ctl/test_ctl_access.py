@@ -104,11 +104,10 @@ def test_tls_and_password(work, pki):  # noqa: F811
             assert what in r.stdout.decode(), (r.stdout, r.stderr)
             return r.returncode
 
-        # The wrong password is an answer, exit 0; no handshake is none, exit 1.
         wrong = changed(c, "wrong", ("password: sec%ret", "password: guess"))
-        assert refused(wrong, what="Failed: reload for member n1, status code=401, (not authenticated)") == 0
+        assert refused(wrong, what="Failed: reload for member n1, status code=401, (not authenticated)") == 1
         none = changed(c, "none", ("  authentication: {username: ops, password: sec%ret}\n", ""))
-        assert refused(none, what="status code=401, (no auth header received)") == 0
+        assert refused(none, what="status code=401, (no auth header received)") == 1
         cert = "  certfile: %s/client.crt\n  keyfile: %s/client.key\n" % (pki, pki)
         nocert = changed(c, "nocert", ("ctl:\n" + cert, ""))
         assert refused(nocert, what="Failed: reload for member n1, status code=0") == 1
@@ -125,10 +124,10 @@ def test_tls_and_password(work, pki):  # noqa: F811
         assert refused(empty, what="Reload request received") == 0
         # A name that the certificate does not have.
         env = {"PATRONI_CTL_USERNAME": "ops", "PATRONI_CTL_PASSWORD": "guess"}
-        assert "status code=401" in ctl.ok("reload", "it", "n1", "--force", env=env)
+        assert "status code=401" in ctl.fails("reload", "it", "n1", "--force", env=env)
         # Without an answer of the leader the key is written; members ask each other over TLS, too.
         r = ctl.run("-c", nocert, "switchover", "--candidate", "n1", "--force", store=False)
-        assert r.returncode == 0 and b"Could not switchover using Patroni api, falling back to DCS" in r.stdout
+        assert r.returncode == 1 and b"Could not switchover using Patroni api, falling back to DCS" in r.stdout
         assert c.wait_leader(20, c.members[0]).name == "n1"
         wait_until(lambda: ctl.rows()["n0"].get("State") == "streaming", 20, "n0 follows")
         assert 'Successfully switched over to "n0"' in ctl.ok("switchover", "--candidate", "n0", "--force")
@@ -176,14 +175,14 @@ def on_terminal(c, *args, env, answer=b""):
             break
         shown += part
     os.close(master)
-    assert p.wait(20) == 0, shown
+    assert p.wait(20) == (answer == b"n\n"), shown
     return shown.decode()
 
 
 def check_editor(c, ctl):
     seen = os.path.join(c.base, "seen")
     edit = script(c, "edit", 'echo "$1" > %s; cat "$1" >> %s; sed -i "s/^ttl: .*/ttl: 8/" "$1"\n' % (seen, seen))
-    out = ctl.ok("edit-config", env={"EDITOR": edit}, text="n\n")
+    out = ctl.fails("edit-config", env={"EDITOR": edit}, text="n\n")
     assert "-ttl: %d\n+ttl: 8" % c.dcs["ttl"] in out and "Apply these changes? [y/N]: " in out and "changed" not in out
     with open(seen) as f:
         name, text = f.read().split("\n", 1)
@@ -353,7 +352,7 @@ def check_prompts(c, ctl):
 
 
 def check_reinit(c, ctl):
-    assert ctl.ok("reinit", "it", "--force").count("Success") == 0
+    assert ctl.fails("reinit", "it", "--force").count("Success") == 0
     r = ctl.run("reinit", "it", "n1", "--force")
     assert r.returncode == 1 and r.stderr == b"Error: No replica among provided members\n"
     r = ctl.run("reinit", "it", text="n0\nn\n")
@@ -397,7 +396,7 @@ def test_help():
     assert r.returncode == 0 and r.stdout.startswith(b"X45: ") and run("why", "X450").returncode == 1
     # What a new user looks for.
     assert "-p max_connections=150" in run("edit-config", "--help").stdout.decode()
-    assert "Lag is in MB" in run("list", "--help").stdout.decode() and "stop its service" in run("--help").stdout.decode()
+    assert "Lag is in MB" in run("list", "--help").stdout.decode() and "stop its service" in run("pause", "--help").stdout.decode()
 
 
 def test_agents_of_this_host_are_found_in_order(work):

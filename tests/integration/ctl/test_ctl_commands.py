@@ -72,7 +72,7 @@ def check_schedules(c, ctl, env):
     # of the others nothing is shown, extended or not
     assert all("Scheduled restart" not in r for r in json.loads(ctl.ok("list", "-e", "-f", "json"))
                if r["Member"] == "n0")
-    r = ctl.ok("restart", "it", "n1", "--scheduled", LATER, text="y\n\n")
+    r = ctl.fails("restart", "it", "n1", "--scheduled", LATER, text="y\n\n")
     assert "Failed: another restart is already scheduled on member n1" in r
     out = ctl.ok("flush", "it", "restart", "--force")
     assert "No scheduled restart for member n0" in out
@@ -85,7 +85,7 @@ def check_socket(ctl, env):
     assert "| + n1 " in ok("topology") and ok("dsn") == ctl.ok("dsn")
     assert ok("show-config") == ctl.ok("show-config") and ok("history") == ctl.ok("history")
     # Of a server that does not answer within half a second no version is told.
-    wait_until(lambda: ok("version", "it").count("PostgreSQL") == 2, 15, "both tell their version")
+    wait_until(lambda: ctl.run("version", "it", store=False, env=env).stdout.count(b"PostgreSQL") == 2, 15, "both tell their version")
     assert "Configuration changed" in ok("edit-config", "-s", "primary_start_timeout=77", "--force")
     wait_until(lambda: "primary_start_timeout: 77" in ctl.ok("show-config"), 15, "it is in the store")
     assert "is paused" in ok("pause", "--wait") and "is resumed" in ok("resume", "--wait")
@@ -131,7 +131,8 @@ def test_ctl_roles(pair):
     c, ctl = pair
     r = ctl.run("failover", "--force")
     assert r.returncode == 1 and r.stderr == b"Error: Failover could be performed only to a specific candidate\n"
-    r = ctl.run("failover", "--candidate", "n0", "--force")
+    assert ctl.ok("failover", "--candidate", "n0", "--force").endswith("Member n0 is already the leader of cluster it\n")
+    r = ctl.run("failover", "--candidate", "n0", "--force", name="patronictl")
     assert r.returncode == 1 and r.stderr == b"Error: Member n0 is already the leader of cluster it\n"
     assert 'Successfully failed over to "n1"' in ctl.ok("failover", "--candidate", "n1", "--force")
     wait_until(lambda: ctl.rows()["n0"].get("State") == "streaming", 20, "n0 follows")

@@ -121,7 +121,7 @@ def test_standby_cluster_and_garbage(store):
     s.put("gh/leader", "ghost")
     assert [r["Member"] for r in json.loads(ctl.ok("list", "gh", "-f", "json"))] == ["c"]
     assert ctl.ok("history", "gh", "-f", "json") == "[]\n"
-    assert "doesn't have any members" in ctl.run("restart", "nothere", "--force").stderr.decode()
+    assert "doesn't have any members" in ctl.run("restart", "nothere", "--force", name="patronictl").stderr.decode()
     assert ctl.ok("list", "nothere").startswith("+ Cluster: nothere (uninitialized) ")
 
 
@@ -158,7 +158,7 @@ def test_nobody_answers(store):
     out = ctl.ok("flush", "it", "switchover")
     assert re.search(r"(?m)^[0-9-]{10} [0-9:]{8}\.[0-9]{5} Could not find any accessible member of cluster it$", out)
     assert s.store.json("failover") == {}
-    out = ctl.ok("switchover", "--force", "--candidate", "b")
+    out = ctl.fails("switchover", "--force", "--candidate", "b")
     assert re.search(r"(?m)^[0-9-]{10} [0-9:]{8}\.[0-9]{5} Could not switchover using Patroni api, falling back to DCS$", out)
     assert s.store.json("failover") == {"leader": "a", "member": "b"}
     # nofailover decides where it is set, the priority only without it
@@ -172,8 +172,8 @@ def test_nobody_answers(store):
     with open(no_scope, "w") as f:
         f.write("etcd3: {hosts: '%s'}\n" % s.store.url)
     s.yml = no_scope
-    r = ctl.run("list")
-    assert r.returncode == 0 and r.stdout == b""
+    r = ctl.run("list", name="patronictl")
+    assert r.returncode == 0 and r.stdout == b"" and ctl.fails("list") == ""
     assert re.match(r"[0-9-]{10} [0-9:]{8},[0-9]{3} - WARNING - Listing members: No cluster names were provided\n$", r.stderr.decode())
     r = ctl.run("edit-config", "it", "--apply", "/nosuch", "--force")
     assert r.returncode == 1 and r.stderr.decode() == "Error: /nosuch: No such file or directory\n"

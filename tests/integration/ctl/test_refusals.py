@@ -1,4 +1,4 @@
-"""A command that fails keeps Patroni's line and exit status, and adds the reason and the fix on standard error."""
+"""A command that fails keeps Patroni's line, and adds the reason and the fix on standard error."""
 import contextlib
 import json
 import os
@@ -51,7 +51,7 @@ def test_switchover(pair):
     with receiving_nothing(n1):
         n0.sql("CREATE TABLE t(v int)")
         with OnTerminal(c, "switchover", "it", "--candidate", "n1", "--force") as x50:
-            assert x50.finish().endswith(FAILED) and x50.proc.returncode == 0
+            assert x50.finish().endswith(FAILED) and x50.proc.returncode == 1
             print(repr(x50.text()))
             assert re.search(r"\] n0: switchover: .* of .*B \(\d+%\)", x50.text())
             lines = x50.screen()
@@ -64,7 +64,7 @@ def test_switchover(pair):
         wait_until(lambda: json.loads(c.store.get("status"))["optime"] >= lsn, 30, "the DCS has the leader's LSN")
         # The agent of the candidate is asked this time, and the reason is still the leader's.
         code, out, err = run(c, "switchover", "it", "--candidate", "n1", store=False, env={"RUNTIME_DIRECTORY": n1.run})
-        assert code == 0 and out.endswith(FAILED) and "X50" not in err and "Cleaning up" not in err and "\r" not in err
+        assert code == 1 and out.endswith(FAILED) and "X50" not in err and "Cleaning up" not in err and "\r" not in err
         assert re.search("Reason: n0: .* refused: .*Member n1 exceeds maximum replication lag", err)
         assert re.search(r"Reason: n1: has not received [\d.]+ MB of the leader's WAL, and maximum_lag_on_failover is 1 MB\nTo do:  Check", err)
     c.wait_listed(n0, lambda row: row.get("lag", 0) == 0, 60)

@@ -43,7 +43,7 @@ def test_failover_slot(work, monkeypatch):
 
         c.wait_followed(n0)
         postmaster = n0.postmaster()
-        out = ctl.ok("switchover", "--candidate", "n1", "--force")
+        out = ctl.fails("switchover", "--candidate", "n1", "--force")
         assert "Switchover failed, details: 412, switchover is not possible: " + lack in out and "--allow-slot-loss" in out
         assert c.leader() is n0 and n0.postmaster() == postmaster
         code, text = n0.status("/switchover", "POST", {"leader": "n0", "allow_slot_loss": "perhaps"})
