@@ -84,8 +84,8 @@ static const struct {
 	{ "doctor",
 		"Every member checks its settings and its connections to the others. Files,\n"
 		"certificates and memory are checked on this node only, so run it on each node.\n"
-		"Exits with 0 if there are at most notes, 1 if there is a warning or a critical\n"
-		"finding, and 3 after an error." },
+		"Exits with 0 if all findings are of level info, 1 if there is a warning or a\n"
+		"critical finding, and 3 after an error." },
 	{ "report", "Writes a tar archive with mode 0600; its file MANIFEST lists the content.\n"
 		    "Passwords are masked, but PostgreSQL's log can hold query text and data:\n"
 		    "read the archive before you send it." },

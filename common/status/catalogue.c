@@ -7,10 +7,14 @@
 #include <string.h>
 
 #include "common/core/invariant.h"
-#include "common/core/invariant.h"
 #include "common/core/str.h"
 #include "common/core/utf8.h"
 #include "common/ext/json.h"
+
+/* A row of checks.def may still have its level as a word in quotes. */
+#define INITIAL(word) (word[word[0] == '"'] | 0x20)
+#define FINDING_LEVEL(word)                                                                        \
+	(INITIAL(word) == 'c' ? LEVEL_CRITICAL : INITIAL(word) == 'w' ? LEVEL_WARNING : LEVEL_INFO)
 
 static const struct entry entries[ENTRY_COUNT] = {
 #define HEADING(text)
@@ -18,8 +22,20 @@ static const struct entry entries[ENTRY_COUNT] = {
 	[CONDITION_##id] = { name, true, LEVEL_##level, flags, delay_s, message, hint },
 #define EVENT(id, name, level, flags, message, hint)                                               \
 	[EVENT_##id] = { name, false, LEVEL_##level, flags, 0, message, hint },
+#define FINDING(id, name, level, when, why, fix)                                                   \
+	[FINDING_##id] = { name, false, FINDING_LEVEL(#level), ONLY_DOCTOR, 0, when, fix },
+#define CHECK_OF(...)
 #include "common/status/conditions.def"
 #include "common/status/events.def"
+#include "common/status/checks.def"
+#undef FINDING
+#undef CHECK_OF
+};
+
+static const struct entry_check checks[ENTRY_COUNT] = {
+#define FINDING(id, name, level, when, why, fix) [FINDING_##id] = { NULL, when, why, fix },
+#define CHECK_OF(id, alias, when, why, fix)	 [CONDITION_##id] = { alias, when, why, fix },
+#include "common/status/checks.def"
 };
 
 enum field_type { TYPE_TEXT, TYPE_COUNT, TYPE_BYTES, TYPE_DURATION };
@@ -46,10 +62,16 @@ const struct entry *entry_of(enum entry_id id)
 enum entry_id entry_named(const char *name)
 {
 	for (unsigned id = ENTRY_NONE + 1; id < ENTRY_COUNT; id++) {
-		if (str_eq(entries[id].name, name))
+		if (str_eq(entries[id].name, name) ||
+			(checks[id].alias != NULL && str_eq(checks[id].alias, name)))
 			return (enum entry_id)id;
 	}
 	return ENTRY_NONE;
+}
+
+const struct entry_check *entry_check_of(enum entry_id id)
+{
+	return checks[id].when != NULL ? &checks[id] : NULL;
 }
 
 const char *entry_level_word(enum entry_level level)

@@ -1,6 +1,6 @@
-/* The catalogue of events and conditions (events.def, conditions.def). The log, pgregentctl, the
- * metrics, the web page and docs/reference/events.md all take their names and texts from it. No
- * I/O. */
+/* The catalogue of conditions, events and the findings of doctor (conditions.def, events.def,
+ * checks.def). The log, pgregentctl, the metrics, the web page and the manual all take their names,
+ * levels and texts from it. No I/O. */
 #pragma once
 #include <stdbool.h>
 #include <stdint.h>
@@ -13,11 +13,16 @@ enum entry_id {
 #define HEADING(text)
 #define CONDITION(id, ...) CONDITION_##id,
 #define EVENT(id, ...)	   EVENT_##id,
+#define FINDING(id, ...)   FINDING_##id,
+#define CHECK_OF(...)
 #include "common/status/conditions.def"
 #include "common/status/events.def"
+#include "common/status/checks.def"
 #undef HEADING
 #undef CONDITION
 #undef EVENT
+#undef FINDING
+#undef CHECK_OF
 	ENTRY_COUNT
 };
 
@@ -42,6 +47,9 @@ enum entry_flag {
 	GETS_NO_WAL = 1u << 12, /* it could win the leader race, but does not follow the leader */
 	/* No member would take over. Unless it is CLUSTER_WIDE, only the leader's counts. */
 	BARS_FAILOVER = 1u << 13,
+	ONLY_DOCTOR = 1u << 14, /* a finding: no member watches for it */
+	/* Planned work for status and the metrics, but a setup must not pass doctor with it. */
+	DOCTOR_WARNS = 1u << 15,
 };
 
 struct entry {
@@ -51,6 +59,12 @@ struct entry {
 	unsigned flags;
 	int delay_s;
 	const char *message, *hint;
+};
+
+/* What doctor says about an entry that it checks. */
+struct entry_check {
+	const char *alias; /* another released name of the entry; NULL = none */
+	const char *when, *why, *fix;
 };
 
 /* The values for one entry. Only those that its texts name are used. Strings are borrowed. */
@@ -71,7 +85,9 @@ struct fields {
 #define ENTRY_TEXT_BYTES 4096 /* a message or a hint with its values */
 
 const struct entry *entry_of(enum entry_id id);
-enum entry_id entry_named(const char *name); /* ENTRY_NONE: NULL, or from a later release */
+/* Also takes an alias. ENTRY_NONE: NULL, or from a later release. */
+enum entry_id entry_named(const char *name);
+const struct entry_check *entry_check_of(enum entry_id id); /* NULL: doctor has no check for it */
 const char *entry_level_word(enum entry_level level);
 enum entry_level entry_level_of_word(const char *word); /* an unknown word is LEVEL_WARNING */
 bool entry_has_field(const struct entry *e, const char *field);

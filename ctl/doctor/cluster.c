@@ -247,7 +247,7 @@ void doctor_check_cluster(struct doctor *d)
 	check_agent_versions(d);
 	check_poolers(d);
 	if (nodes > 0 && nodes < EMBEDDED_NODES_MIN)
-		checks_found(d->doc, FINDING_ETCD_TOO_FEW, NULL,
+		checks_found(d->doc, CONDITION_NO_AUTOMATIC_FAILOVER, NULL,
 			"the embedded etcd has %lld node%s", nodes, nodes == 1 ? "" : "s");
 	if (!json_is_true(json_path(d->status, "dcs.reachable"))) {
 		checks_skipped(d->doc, NULL, "the cluster's failover settings and tags",
@@ -255,7 +255,8 @@ void doctor_check_cluster(struct doctor *d)
 		return;
 	}
 	if (json_is_true(json_path(d->status, "settings.pause")))
-		checks_found(d->doc, FINDING_PAUSED, NULL, "the cluster is in maintenance mode");
+		checks_found(d->doc, CONDITION_MAINTENANCE_MODE, NULL,
+			"the cluster is in maintenance mode");
 	if (!synchronous && json_path_int(d->status, "settings.maximum_lag_on_failover") <= 0)
 		checks_found(
 			d->doc, FINDING_MAXIMUM_LAG_ZERO, NULL, "maximum_lag_on_failover is 0");

@@ -13,59 +13,6 @@
 #define INDENT	   10
 #define LINE_BYTES (64 * 1024)
 
-static const char *const levels[] = { "critical", "warning", "note" };
-
-static bool was_found(const struct doctor *d, const char *name, const char *member)
-{
-	const json_t *findings = json_object_get(d->doc, "findings");
-	for (size_t i = 0; i < json_array_size(findings); i++) {
-		const json_t *f = json_array_get(findings, i);
-		if (str_eq(member_str(f, "name"), name) && str_eq(member_str(f, "member"), member))
-			return true;
-	}
-	return false;
-}
-
-/* A condition is left out if a finding says the same. */
-static void add_conditions(struct doctor *d)
-{
-	const json_t *conditions = json_object_get(d->status, "conditions");
-	for (size_t i = 0; i < json_array_size(conditions); i++) {
-		const json_t *row = json_array_get(conditions, i);
-		const char *name = member_str(row, "name"), *level = member_str(row, "level");
-		if ((str_eq(name, "maintenance_mode") && was_found(d, "paused", "")) ||
-			(str_eq(name, "hba_invalid") &&
-				was_found(d, "hba_error", member_str(row, "member"))))
-			continue;
-		json_array_append_new(json_object_get(d->doc, "findings"),
-			json_pack("{s:s,s:s,s:s?,s:s,s:s,s:s}", "name", name, "level",
-				str_eq(level, "info") ? "note" : level, "member",
-				json_path_text(row, "member"), "what", member_str(row, "message"),
-				"why", "This is the case now; pgregentctl status shows since when.",
-				"fix", member_str(row, "hint")));
-	}
-}
-
-/* A level of a newer agent that this program does not know counts as a warning. */
-static unsigned rank_of(const json_t *finding)
-{
-	const char *level = member_str(finding, "level");
-	return str_eq(level, "critical") ? 0 : str_eq(level, "note") ? 2 : 1;
-}
-
-static void sort_findings(struct doctor *d)
-{
-	const json_t *findings = json_object_get(d->doc, "findings");
-	json_t *sorted = json_array();
-	for (unsigned rank = 0; rank < ARRAY_LEN(levels); rank++) {
-		for (size_t i = 0; i < json_array_size(findings); i++) {
-			if (rank_of(json_array_get(findings, i)) == rank)
-				json_array_append(sorted, json_array_get(findings, i));
-		}
-	}
-	json_object_set_new(d->doc, "findings", sorted);
-}
-
 static void check_nodes(struct doctor *d)
 {
 	static const char check[] = "files, certificates and memory";
@@ -99,7 +46,7 @@ void doctor_run(struct doctor *d, struct ctl *c, const char *scope)
 		d->scope = json_path_str(d->status, "scope");
 		doctor_ask_members(d);
 		doctor_check_cluster(d);
-		add_conditions(d);
+		checks_add_conditions(d->doc, json_object_get(d->status, "conditions"));
 	} else {
 		for (size_t i = 0; i < error.len; i++) {
 			if (error.data[i] == '\n')
@@ -110,7 +57,7 @@ void doctor_run(struct doctor *d, struct ctl *c, const char *scope)
 			"neither the DCS nor an agent responds");
 	}
 	check_nodes(d);
-	sort_findings(d);
+	checks_finish(d->doc);
 	json_object_update_new(d->doc, json_pack("{s:s?,s:s?,s:o}", "scope", d->scope, "node",
 					       d->node, "time", status_time(clock_wall_us())));
 }
@@ -148,17 +95,35 @@ static bool add_members(
 	return true;
 }
 
+static enum entry_level level_of(const json_t *finding)
+{
+	return entry_level_of_word(member_str(finding, "severity"));
+}
+
+/* Each fault once. New reference. */
+static json_t *without_repeats(const json_t *findings)
+{
+	json_t *out = json_array();
+	for (size_t i = 0; i < json_array_size(findings); i++) {
+		if (!json_is_true(json_object_get(json_array_get(findings, i), "repeats")))
+			json_array_append(out, json_array_get(findings, i));
+	}
+	return out;
+}
+
 static void print_findings(const json_t *findings)
 {
-	static const char *const labels[] = { "CRITICAL", "WARNING", "NOTE" };
+	static const char *const labels[] = {
+		[LEVEL_INFO] = "INFO", [LEVEL_WARNING] = "WARNING", [LEVEL_CRITICAL] = "CRITICAL"
+	};
 	for (size_t i = 0; i < json_array_size(findings); i++) {
 		const json_t *f = json_array_get(findings, i);
 		AUTO(buf) line = BUF_INIT(LINE_BYTES);
-		if (!add_members(findings, i, "name", "what", &line))
+		if (!add_members(findings, i, "condition", "what", &line))
 			continue;
-		buf_addf(&line, "%s [%s]", member_str(f, "what"), member_str(f, "name"));
-		text_paragraph(text_colour_of_level(levels[rank_of(f)]), labels[rank_of(f)], INDENT,
-			buf_str(&line));
+		buf_addf(&line, "%s [%s]", member_str(f, "what"), member_str(f, "condition"));
+		text_paragraph(text_colour_of_level(member_str(f, "severity")), labels[level_of(f)],
+			INDENT, buf_str(&line));
 		text_paragraph(COLOUR_NONE, "  Why:", INDENT, member_str(f, "why"));
 		text_paragraph(COLOUR_BOLD, "  Fix:", INDENT, member_str(f, "fix"));
 		printf("\n");
@@ -185,9 +150,9 @@ static void print_not_checked(const json_t *rows)
 static void print_summary(const struct doctor *d, const unsigned counts[static 3])
 {
 	AUTO(buf) line = BUF_INIT(LINE_BYTES);
-	buf_addf(&line, "Cluster %s: %u critical, %u warning%s, %u note%s.",
-		d->scope != NULL ? d->scope : "of this node", counts[0], counts[1],
-		counts[1] == 1 ? "" : "s", counts[2], counts[2] == 1 ? "" : "s");
+	buf_addf(&line, "Cluster %s: %u critical, %u warning%s, %u info.",
+		d->scope != NULL ? d->scope : "of this node", counts[LEVEL_CRITICAL],
+		counts[LEVEL_WARNING], counts[LEVEL_WARNING] == 1 ? "" : "s", counts[LEVEL_INFO]);
 	if (d->node != NULL)
 		buf_addf(&line, " Files were checked on this node (%s) only.", d->node);
 	text_paragraph(COLOUR_NONE, "", 0, buf_str(&line));
@@ -196,12 +161,12 @@ static void print_summary(const struct doctor *d, const unsigned counts[static 3
 void cmd_doctor(struct ctl *c, const struct args *a)
 {
 	AUTO(doctor) d = { .c = c };
-	unsigned counts[ARRAY_LEN(levels)] = { 0 };
+	unsigned counts[LEVEL_CRITICAL + 1] = { 0 };
 	doctor_run(&d, c, source_scope_of(c, a));
-	const json_t *findings = json_object_get(d.doc, "findings");
+	json_auto_t *findings = without_repeats(json_object_get(d.doc, "findings"));
 	for (size_t i = 0; i < json_array_size(findings); i++)
-		counts[rank_of(json_array_get(findings, i))]++;
-	c->status = counts[0] + counts[1] > 0;
+		counts[level_of(json_array_get(findings, i))]++;
+	c->status = counts[LEVEL_CRITICAL] + counts[LEVEL_WARNING] > 0;
 	if (str_eq(args_value(a, "format"), "json")) {
 		text_print_json(d.doc, false);
 		return;

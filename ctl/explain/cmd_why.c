@@ -418,20 +418,26 @@ static bool explain_entry(const char *word, bool json)
 	if (id == ENTRY_NONE)
 		return false;
 	const struct entry *e = entry_of(id);
+	const struct entry_check *check = entry_check_of(id);
+	bool finding = (e->flags & ONLY_DOCTOR) != 0;
+	const char *kind = finding ? "finding" : e->is_condition ? "condition" : "event";
 	AUTO(buf) message = BUF_INIT(ENTRY_TEXT_BYTES);
 	AUTO(buf) hint = BUF_INIT(ENTRY_TEXT_BYTES);
 	entry_render_template(e->message, &message);
 	entry_render_template(e->hint, &hint);
 	if (json) {
-		print_json(json_pack("{s:s,s:s,s:s,s:s,s:s}", "kind",
-			e->is_condition ? "condition" : "event", "name", e->name, "level",
-			entry_level_word(e->level), "message", buf_str(&message), "hint",
+		print_json(json_pack("{s:s,s:s,s:s,s:s,s:s}", "kind", kind, "name", e->name,
+			"level", entry_level_word(e->level), "message", buf_str(&message), "hint",
 			buf_str(&hint)));
 		return true;
 	}
-	printf("%s: %s of level %s\n", e->name, e->is_condition ? "a condition" : "an event",
+	printf("%s: %s %s of level %s\n", e->name, kind[0] == 'e' ? "an" : "a", kind,
 		entry_level_word(e->level));
-	text_paragraph(COLOUR_NONE, "Message:", INDENT, buf_str(&message));
+	if (check != NULL && check->alias != NULL)
+		text_paragraph(COLOUR_NONE, "Alias:", INDENT, check->alias);
+	text_paragraph(COLOUR_NONE, finding ? "When:" : "Message:", INDENT, buf_str(&message));
+	if (finding)
+		text_paragraph(COLOUR_NONE, "Why:", INDENT, check->why);
 	if (hint.len > 0)
 		text_paragraph(COLOUR_NONE, "To do:", INDENT, buf_str(&hint));
 	return true;

@@ -12,7 +12,9 @@ static const char intro[] =
 	"the commands that\n"
 	"report them. The names are stable, so scripts and alerts should match names, not "
 	"messages.\n"
-	"The log has them as `condition=NAME` and `event=NAME`.\n"
+	"The log has them as `condition=NAME` and `event=NAME`. The [findings of "
+	"doctor](#findings-of-doctor)\n"
+	"have the same levels: `info`, `warning` and `critical`.\n"
 	"\n"
 	"A condition is reported when it has held for the time in the column *after*. Words in\n"
 	"capitals stand for [fields](#fields). NAME is the member that reports the entry, and "
@@ -73,6 +75,37 @@ static void print_conditions(void)
 #undef HEADING
 }
 
+static void print_check(enum entry_id id)
+{
+	const struct entry *e = entry_of(id);
+	const struct entry_check *check = entry_check_of(id);
+	printf("| `%s`", e->name);
+	if (check->alias != NULL)
+		printf(" (alias `%s`)", check->alias);
+	printf(" | %s%s | %s | %s | %s |\n", entry_level_word(e->level),
+		(e->flags & DOCTOR_WARNS) != 0 ? "; for `doctor`, warning" : "", check->when,
+		check->why, check->fix);
+}
+
+static void print_checks(void)
+{
+	printf("\n# Findings of doctor\n\n"
+	       "`pgregentctl doctor` reports the conditions that hold, and makes the checks below. "
+	       "A\n"
+	       "check that has the name of a condition looks for the same fault, also before it "
+	       "does\n"
+	       "harm, and whatever `ignore_conditions` says. An alias works wherever a name is "
+	       "taken.\n");
+#define HEADING(text)                                                                              \
+	printf("\n## %s\n\n| name | level | reported when | why it matters | what to do |\n"       \
+	       "| --- | --- | --- | --- | --- |\n",                                                \
+		text);
+#define FINDING(id, ...)  print_check(FINDING_##id);
+#define CHECK_OF(id, ...) print_check(CONDITION_##id);
+#include "common/status/checks.def"
+#undef HEADING
+}
+
 static void print_events(void)
 {
 	printf("\n# Events\n");
@@ -87,6 +120,7 @@ int main(void)
 {
 	fputs(intro, stdout);
 	print_conditions();
+	print_checks();
 	print_events();
 	printf("\n# Fields\n\nIn JSON, `fields` has the values that an entry's message and advice "
 	       "name.\n\n"

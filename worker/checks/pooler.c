@@ -150,7 +150,7 @@ static void check_pool_sizes(struct checks *ck, const struct pooler_settings *se
 		!str_to_i64(json_path_or_empty(result, "settings.max_connections"), &limit) ||
 		poolers * each < limit)
 		return;
-	checks_found(ck->doc, FINDING_POOLS_TOO_LARGE, ck->g->welcome.name,
+	checks_found(ck->doc, CONDITION_POOLER_CAN_EXHAUST, ck->g->welcome.name,
 		"the write ports can open %lld connections, and max_connections is %lld (poolers: "
 		"%lld, databases: %lld, roles: %lld, pool size: %lld)",
 		(long long)(poolers * each), (long long)limit, (long long)poolers,

@@ -54,7 +54,7 @@ static bool supervisor_is_another_user(void)
 }
 
 /* Only a leader opens the device, because that arms it. */
-static void check_closed_watchdog(struct checks *ck, enum finding_id id)
+static void check_closed_watchdog(struct checks *ck, enum entry_id id)
 {
 	const char *device = json_path_text(ck->g->tree, "watchdog.device");
 	const char *self = ck->g->welcome.name;
@@ -71,8 +71,8 @@ static void check_watchdog(struct checks *ck)
 {
 	const struct msg_watchdog_state *state = &ck->server->host.watchdog;
 	enum watchdog_mode mode = ck->g->set.watchdog_mode;
-	enum finding_id id =
-		mode == WATCHDOG_REQUIRED ? FINDING_WATCHDOG_REQUIRED : FINDING_NO_WATCHDOG;
+	enum entry_id id =
+		mode == WATCHDOG_REQUIRED ? CONDITION_WATCHDOG_UNUSABLE : FINDING_NO_WATCHDOG;
 	const char *self = ck->g->welcome.name;
 	if (mode == WATCHDOG_OFF)
 		checks_found(ck->doc, FINDING_NO_WATCHDOG, self, "watchdog.mode is off");
@@ -91,7 +91,7 @@ static void check_dcs_latency(struct checks *ck)
 		checks_skipped(ck->doc, ck->g->welcome.name, "DCS latency",
 			"the DCS has not responded to a recent write");
 	else if (st->latency_ms * LATENCY_SHARE > limit_ms)
-		checks_found(ck->doc, FINDING_DCS_LATENCY, ck->g->welcome.name,
+		checks_found(ck->doc, CONDITION_DCS_SLOW, ck->g->welcome.name,
 			"the last write to the DCS took %lld ms, and retry_timeout is %lld ms",
 			(long long)st->latency_ms, (long long)limit_ms);
 }
@@ -169,7 +169,8 @@ void checks_of_postgres(struct checks *ck, json_t *result)
 	json_object_set(json_object_get(ck->doc, "facts"), "settings", settings);
 	for (unsigned i = 0; i < ARRAY_LEN(needed); i++) {
 		if (is_off(settings, needed[i]))
-			checks_found(ck->doc, FINDING_NOT_CRASH_SAFE, self, "%s is off", needed[i]);
+			checks_found(
+				ck->doc, CONDITION_NOT_CRASH_SAFE, self, "%s is off", needed[i]);
 	}
 	if (ck->g->set.use_pg_rewind && is_off(settings, "wal_log_hints") &&
 		is_off(settings, "data_checksums"))
@@ -177,14 +178,14 @@ void checks_of_postgres(struct checks *ck, json_t *result)
 			"use_pg_rewind is on, but wal_log_hints and data_checksums are off");
 	if (settings_sync_mode(&ck->g->set) != SYNC_OFF &&
 		(str_eq(commit, "off") || str_eq(commit, "local")))
-		checks_found(ck->doc, FINDING_COMMIT_NOT_SYNCHRONOUS, self,
+		checks_found(ck->doc, CONDITION_COMMITS_NOT_SYNCHRONOUS, self,
 			"synchronous_mode is on, but synchronous_commit is %s", commit);
 	check_slot_idle_timeout(ck, settings);
 	checks_of_pooler(ck, result);
 	for (size_t i = 0; i < json_array_size(hba); i++) {
 		const json_t *row = json_array_get(hba, i);
 		const char *error = json_path_str(row, "error");
-		checks_found(ck->doc, FINDING_HBA_ERROR, self, "line %lld of pg_hba.conf: %s",
+		checks_found(ck->doc, CONDITION_HBA_INVALID, self, "line %lld of pg_hba.conf: %s",
 			(long long)json_path_int(row, "line_number"),
 			error != NULL ? error : "the line is not valid");
 	}

@@ -45,7 +45,7 @@ static bool is_ignored(const struct conditions *cs, enum entry_id id)
 	const json_t *names = json_object_get(cs->g->dynamic, "ignore_conditions");
 	for (size_t i = 0; (entry_of(id)->flags & IGNORABLE) != 0 && i < json_array_size(names);
 		i++) {
-		if (str_eq(json_string_value(json_array_get(names, i)), entry_of(id)->name))
+		if (entry_named(json_string_value(json_array_get(names, i))) == id)
 			return true;
 	}
 	return false;
