@@ -1,8 +1,9 @@
-/* When the certificates of a file expire. GnuTLS is loaded only on a node that has certificates.
- * Part of pgregentctl. */
+/* When the certificates of a file expire, and what they lack. GnuTLS is loaded only on a node that
+ * has certificates. Part of pgregentctl. */
 #include <gnutls/x509.h>
 
 #include "common/core/clock.h"
+#include "common/core/str.h"
 #include "common/ext/library.h"
 #include "common/ext/tls_library.h"
 #include "common/ext/json.h"
@@ -17,6 +18,8 @@
 static struct {
 	__typeof__(&gnutls_x509_crt_list_import) import;
 	__typeof__(&gnutls_x509_crt_get_expiration_time) expiry;
+	__typeof__(&gnutls_x509_crt_get_issuer_dn) issuer;
+	__typeof__(&gnutls_x509_crt_get_authority_key_id) authority_key_id;
 	__typeof__(&gnutls_x509_crt_deinit) deinit;
 } x509;
 
@@ -27,14 +30,32 @@ static enum err_code open_library(struct err *err)
 	static const struct library_symbol symbols[] = {
 		{ "gnutls_x509_crt_list_import", &x509.import },
 		{ "gnutls_x509_crt_get_expiration_time", &x509.expiry },
+		{ "gnutls_x509_crt_get_issuer_dn", &x509.issuer },
+		{ "gnutls_x509_crt_get_authority_key_id", &x509.authority_key_id },
 		{ "gnutls_x509_crt_deinit", &x509.deinit },
 	};
 	enum err_code rc = tls_library_open(err);
 	return rc != ERR_OK ? rc : library_load(&library, symbols, ARRAY_LEN(symbols), err);
 }
 
+struct file_facts {
+	int64_t expiry_s;
+	bool fails_strict_check;
+};
+
+/* An authority of pgregent init has issued it, in a release before 0.4.0. */
+static bool lacks_authority_key_id(gnutls_x509_crt_t crt)
+{
+	char issuer[128], id[64];
+	size_t issuer_len = sizeof(issuer), id_len = sizeof(id);
+	return x509.issuer(crt, issuer, &issuer_len) >= 0 && str_starts(issuer, "CN=pgregent ") &&
+	       x509.authority_key_id(crt, id, &id_len, NULL) ==
+		       GNUTLS_E_REQUESTED_DATA_NOT_AVAILABLE;
+}
+
 /* A chain expires with its first certificate, and a list of authorities with its last. */
-static enum err_code read_expiry(const char *path, bool last, int64_t *out_s, struct err *err)
+static enum err_code read_facts(
+	const char *path, bool last, struct file_facts *out, struct err *err)
 {
 	AUTO(buf) pem = BUF_INIT(FILE_BYTES + 1);
 	gnutls_x509_crt_t list[CERTIFICATES_MAX];
@@ -50,10 +71,11 @@ static enum err_code read_expiry(const char *path, bool last, int64_t *out_s, st
 	if (found <= 0)
 		return err_set(err, ERR_PARSE, 0, "%s has no certificate in PEM format: %s", path,
 			tls.gnutls_strerror(found));
+	out->fails_strict_check = lacks_authority_key_id(list[0]);
 	for (int i = 0; i < found; i++) {
 		int64_t at_s = x509.expiry(list[i]);
-		if (i == 0 || (last ? at_s > *out_s : at_s < *out_s))
-			*out_s = at_s;
+		if (i == 0 || (last ? at_s > out->expiry_s : at_s < out->expiry_s))
+			out->expiry_s = at_s;
 		x509.deinit(list[i]);
 	}
 	return ERR_OK;
@@ -72,11 +94,18 @@ void doctor_check_certificate(
 {
 	struct err err = ERR_INIT;
 	AUTO(buf) when = BUF_INIT(64);
-	int64_t at_s = 0, now_s = clock_wall_us() / 1000000;
-	if (read_expiry(path, authorities, &at_s, &err) != ERR_OK) {
+	struct file_facts facts = { 0 };
+	if (read_facts(path, authorities, &facts, &err) != ERR_OK) {
 		checks_skipped(d->doc, d->node, setting, "%s", err.text);
 		return;
 	}
+	int64_t at_s = facts.expiry_s, now_s = clock_wall_us() / 1000000;
+	/* A node renews all its certificates at once, so the one that clients see stands for all.
+	 */
+	if (facts.fails_strict_check && str_eq(setting, "ssl_cert_file") &&
+		json_is_true(json_path(d->tree, "raft.managed")))
+		checks_found(d->doc, FINDING_CERTIFICATE_NOT_STRICT, d->node,
+			"%s %s has no authority key identifier", setting, path);
 	if (at_s - now_s > warning_s(d))
 		return;
 	text_add_time(&when, at_s * 1000000, false);

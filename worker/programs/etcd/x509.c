@@ -4,6 +4,8 @@
 #include <gnutls/crypto.h>
 #include <string.h>
 
+#define KEY_ID_BYTES_MAX 64
+
 static int add_subject(gnutls_x509_crt_t crt, const struct x509_request *r)
 {
 	unsigned char serial[X509_SERIAL_BYTES] = { 0 }, id[32];
@@ -86,6 +88,25 @@ static int add_uses(gnutls_x509_crt_t crt, const struct x509_request *r)
 	return rc;
 }
 
+/* OpenSSL's strict verification, which Python 3.13 turns on, requires this extension. */
+static int add_authority_key_id(gnutls_x509_crt_t crt, gnutls_x509_crt_t issuer)
+{
+	unsigned char id[KEY_ID_BYTES_MAX];
+	size_t len = sizeof(id);
+	int rc = gnutls_x509_crt_get_subject_key_id(issuer, id, &len, NULL);
+	if (rc == GNUTLS_E_REQUESTED_DATA_NOT_AVAILABLE)
+		return 0;
+	return rc < 0 ? rc : gnutls_x509_crt_set_authority_key_id(crt, id, len);
+}
+
+bool x509_lacks_authority_key_id(gnutls_x509_crt_t crt, gnutls_x509_crt_t issuer)
+{
+	unsigned char id[KEY_ID_BYTES_MAX];
+	size_t issuer_len = sizeof(id), len = sizeof(id);
+	return gnutls_x509_crt_get_subject_key_id(issuer, id, &issuer_len, NULL) >= 0 &&
+	       gnutls_x509_crt_get_authority_key_id(crt, id, &len, NULL) < 0;
+}
+
 int x509_make(const struct x509_request *r, gnutls_x509_crt_t *out)
 {
 	int rc = gnutls_x509_crt_init(out);
@@ -93,6 +114,8 @@ int x509_make(const struct x509_request *r, gnutls_x509_crt_t *out)
 		rc = add_subject(*out, r);
 	if (rc >= 0)
 		rc = add_uses(*out, r);
+	if (rc >= 0 && r->issuer != NULL && r->serial == NULL)
+		rc = add_authority_key_id(*out, r->issuer);
 	return rc < 0 ? rc
 		      : gnutls_x509_crt_sign2(*out, r->issuer != NULL ? r->issuer : *out,
 				r->issuer != NULL ? r->issuer_key : r->key, r->digest, 0);

@@ -23,5 +23,7 @@ struct x509_request {
 
 /* Whether the certificate lists exactly the names that x509_make() would write for `hosts`. */
 bool x509_has_hosts(gnutls_x509_crt_t crt, const char *const *hosts, bool ipv4_as_name);
+/* Whether x509_make() would add that extension. The releases before 0.4.0 did not. */
+bool x509_lacks_authority_key_id(gnutls_x509_crt_t crt, gnutls_x509_crt_t issuer);
 /* Returns a GnuTLS error code. The caller frees *out, even after a failure. */
 int x509_make(const struct x509_request *r, gnutls_x509_crt_t *out);

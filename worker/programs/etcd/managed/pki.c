@@ -195,7 +195,7 @@ int64_t pki_renewal_s(const char *crt, const json_t *authority, const char *key,
 	if (import_crt(&own, pki_datum(crt), GNUTLS_X509_FMT_PEM) < 0 ||
 		import_crt(&issuer, pki_datum(json_path_str(authority, "crt")),
 			GNUTLS_X509_FMT_PEM) < 0 ||
-		!is_signed(own, issuer))
+		!is_signed(own, issuer) || x509_lacks_authority_key_id(own, issuer))
 		return 0;
 	key_id_of_crt(own, has);
 	pki_key_id(key, wanted);

@@ -28,7 +28,8 @@ json_t *pki_authority_new(const char *purpose, struct err *err);
 json_t *pki_issue(const json_t *authority, const char *key, const struct pki_subject *subject,
 	int64_t now_s, struct err *err);
 /* When half of the certificate's lifetime is over. 0: it must be replaced now, because it is not of
- * this authority and key, is not valid yet, or has a longer lifetime than is wanted. */
+ * this authority and key, is not valid yet, has a longer lifetime than is wanted, or lacks an
+ * extension. */
 int64_t pki_renewal_s(const char *crt, const json_t *authority, const char *key, int64_t lifetime_s,
 	int64_t now_s);
 
