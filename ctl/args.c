@@ -120,6 +120,7 @@ enum err_code args_read(struct args *a, const struct opt *opts, bool first_word,
 				return err_set(err, ERR_INVAL, 0, "More than %d arguments.",
 					ARGS_WORDS_MAX);
 			a->words[a->word_count++] = argv[i];
+			a->words_after_dashes += words_only;
 		}
 		if (rc != ERR_OK)
 			return rc;

@@ -26,7 +26,8 @@ struct args {
 	unsigned given_count;
 	const char *words[ARGS_WORDS_MAX];
 	unsigned word_count;
-	int consumed; /* entries of argv that were read */
+	unsigned words_after_dashes; /* how many of the words follow "--" */
+	int consumed;		     /* entries of argv that were read */
 };
 
 /* first_word: stop before the first word (global options). ERR_INVAL with the usage error's text.

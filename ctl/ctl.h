@@ -206,6 +206,8 @@ void cmd_remove(struct ctl *c, const struct args *a);
 void cmd_doctor(struct ctl *c, const struct args *a);
 void cmd_report(struct ctl *c, const struct args *a);
 void cmd_query(struct ctl *c, const struct args *a);
+void cmd_psql(struct ctl *c, const struct args *a);
+void cmd_create_app(struct ctl *c, const struct args *a);
 void cmd_pg_upgrade(struct ctl *c, const struct args *a);
 void cmd_backup(struct ctl *c, const struct args *a);
 void cmd_restore(struct ctl *c, const struct args *a);

@@ -16,6 +16,9 @@ FORWARD(int, PQsendQueryParams,
 	(PGconn * c, const char *sql, int count, const Oid *types, const char *const *values,
 		const int *lengths, const int *formats, int result_format),
 	(c, sql, count, types, values, lengths, formats, result_format))
+FORWARD(char *, PQencryptPasswordConn,
+	(PGconn * c, const char *password, const char *user, const char *algorithm),
+	(c, password, user, algorithm))
 FORWARD(int, PQsocket, (const PGconn *c), (c))
 FORWARD(int, PQconsumeInput, (PGconn * c), (c))
 FORWARD(int, PQisBusy, (PGconn * c), (c))
@@ -23,6 +26,7 @@ FORWARD(PGresult *, PQgetResult, (PGconn * c), (c))
 FORWARD(ExecStatusType, PQresultStatus, (const PGresult *r), (r))
 FORWARD(char *, PQresultErrorField, (const PGresult *r, int field), (r, field))
 FORWARD(void, PQclear, (PGresult * r), (r))
+FORWARD(char *, PQcmdStatus, (PGresult * r), (r))
 FORWARD(int, PQntuples, (const PGresult *r), (r))
 FORWARD(int, PQnfields, (const PGresult *r), (r))
 FORWARD(char *, PQfname, (const PGresult *r, int column), (r, column))

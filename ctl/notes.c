@@ -101,6 +101,13 @@ static const struct {
 	{ "history", "Shows when each leader was promoted, which leader it replaced, and why." },
 	{ "remove", "Deletes the cluster's keys from the DCS; data directories are kept. Stop all\n"
 		    "members first. Requires -c." },
+	{ "psql", "  psql -d shop -c 'SELECT 1'\n"
+		  "  psql -d shop -- -v ON_ERROR_STOP=1 < dump.sql\n"
+		  "Under root, psql runs as the agent's user, who cannot read root's files." },
+	{ "create-app",
+		"Creates the role NAME with a random password, and a database that it owns.\n"
+		"Prints the password, the connection strings and the certificate authority.\n"
+		"Repeating the command changes nothing." },
 	{ "query", "  query -c 'SELECT pg_is_in_recovery()' -m MEMBER -U postgres" },
 	{ "reload", "Makes the member read its configuration file again." },
 	{ "", "Without options, pgregentctl uses the agent on this node; with -c it reads the "

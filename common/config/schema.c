@@ -360,6 +360,7 @@ const struct schema_row schema_rows[] = {
 	ALSO("raft.voters", INT, .old = true), /* set by managed_fill_raft() */
 	ALSO("raft.learner", BOOL, .old = true), /* the same */
 	ALSO("raft.nodes", MAP, .old = true), /* the same */
+	ALSO("raft.adopted", BOOL, .old = true), /* the same */
 	ALSO("raft.quorum", INT, .old = true), /* the same */
 	ALSO("raft.site", MAP, .old = true), /* the same */
 	ALSO("raft.certificate_unused", TEXT, .old = true), /* the same */

@@ -5,7 +5,7 @@
  * "nodes": {HOST:PORT: {"name": NAME, "witness": BOOL, "postgres": PORT}}}. With a second site also
  * "site": {"name", "slot", "standby_cluster"}, and "certificate_unused" is the reason why this node
  * does not serve the user's certificate. "quorum" is the default of synchronous_node_count in
- * quorum mode. pgregent-store writes it. */
+ * quorum mode. "adopted" is true after init --adopt. pgregent-store writes it. */
 #define RAFT_PARTNERS_FILE "partners.json"
 /* In raft.data_dir: the settings of pgregent set; see common/config/load/shared.h. */
 #define SHARED_FILE "shared.json"
@@ -21,6 +21,12 @@
  * raft.data_dir instead. The authority of PostgreSQL's servers signs it, and never changes. */
 #define MONITORING_NAME "monitoring.pgregent.internal"
 #define MONITORING_FILE "monitoring"
+
+/* The roles that log in with a node's certificate, and the common name of that certificate. */
+#define REPLICATION_ROLE "pgregent_replication"
+#define REWIND_ROLE	 "pgregent_rewind"
+#define ADMIN_ROLE	 "pgregent_admin" /* only on an adopted server */
+#define CLIENT_NAME	 "pgregent"
 
 /* With the scope of a linked site: the slot from which that site streams. */
 #define SITE_SLOT_PREFIX "site_"

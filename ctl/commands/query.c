@@ -9,6 +9,7 @@
 #include "common/ext/sql.h"
 #include "ctl/ctl.h"
 #include "ctl/groups.h"
+#include "ctl/sql/login.h"
 
 #define SQL_MAX	    1048576
 #define COLUMNS_MAX 1664 /* PostgreSQL's own bound for a target list */
@@ -20,6 +21,7 @@ struct query {
 	struct view v;
 	const char *member, *role, *user, *database, *password;
 	char *sql;
+	struct login *login; /* NULL = the options and libpq's environment decide */
 };
 
 static char *read_sql(const char *path)
@@ -167,6 +169,11 @@ static const json_t *target(const struct query *q)
 static PGconn *connect_to(const struct query *q, const json_t *m)
 {
 	char port[16];
+	if (q->login != NULL) {
+		bool named = q->database != NULL || getenv("PGDATABASE") != NULL;
+		return login_open(q->login, m, named ? q->database : login_database(q->login),
+			"Patroni ctl", NULL);
+	}
 	put_format(port, sizeof(port), "%lld",
 		(long long)json_integer_value(json_object_get(m, "port")));
 	/* What is NULL is left to libpq: its environment and ~/.pgpass. */
@@ -198,7 +205,29 @@ static void note_error(const char *what, const char *format, const char *delimit
 	print_note(buf_str(&text), format, delimiter);
 }
 
-static void query_once(const struct query *q, const char *format, const char *delimiter)
+/* patronictl reports a statement without rows as an error, and shows no error's message. */
+static bool run_sql(const struct ctl *c, const struct query *q, PGconn *conn, const char *format,
+	const char *delimiter)
+{
+	PGresult *r = sql_run(conn, q->sql, WAIT_FOREVER);
+	const char *state = PQresultErrorField(r, PG_DIAG_SQLSTATE);
+	ExecStatusType status = PQresultStatus(r);
+	if (status == PGRES_TUPLES_OK)
+		print_rows(r, format, delimiter);
+	else if (status != PGRES_COMMAND_OK)
+		note_error(state != NULL ? state : sql_error(conn), format, delimiter);
+	else if (c->as_patronictl)
+		note_error("no results to fetch", format, delimiter);
+	else
+		print_note(PQcmdStatus(r), format, delimiter);
+	if (state != NULL && !c->as_patronictl)
+		(void)fputs(sql_error(conn), stderr);
+	PQclear(r);
+	return status == PGRES_TUPLES_OK || status == PGRES_COMMAND_OK;
+}
+
+static bool query_once(
+	const struct ctl *c, const struct query *q, const char *format, const char *delimiter)
 {
 	char note[LIMIT_NAME + 64] = "No connection is available";
 	if (q->member != NULL)
@@ -210,24 +239,30 @@ static void query_once(const struct query *q, const char *format, const char *de
 	PGconn *conn = m != NULL ? connect_to(q, m) : NULL;
 	if (conn == NULL) {
 		print_note(note, format, delimiter);
-		return;
+		return false;
 	}
-	if (PQstatus(conn) != CONNECTION_OK) {
+	bool succeeded = false;
+	if (PQstatus(conn) != CONNECTION_OK)
 		note_error(PQerrorMessage(conn), format, delimiter);
-	} else if (!role_agrees(q, conn)) {
+	else if (!role_agrees(q, conn))
 		print_note(note, format, delimiter);
-	} else {
-		PGresult *r = sql_run(conn, q->sql, WAIT_FOREVER);
-		const char *state = PQresultErrorField(r, PG_DIAG_SQLSTATE);
-		if (PQresultStatus(r) == PGRES_TUPLES_OK)
-			print_rows(r, format, delimiter);
-		else if (PQresultStatus(r) == PGRES_COMMAND_OK)
-			note_error("no results to fetch", format, delimiter);
-		else
-			note_error(state != NULL ? state : sql_error(conn), format, delimiter);
-		PQclear(r);
-	}
+	else
+		succeeded = run_sql(c, q, conn, format, delimiter);
 	PQfinish(conn);
+	return succeeded;
+}
+
+/* The superuser of a cluster of init has no password, but the node's certificate. */
+static void choose_login(const struct ctl *c, struct query *q)
+{
+	static struct login login;
+	const char *user = q->user != NULL ? q->user : getenv("PGUSER");
+	login_read(c, &login);
+	if (!login_is_of_init(&login) || q->password != NULL ||
+		(user != NULL && !str_eq(user, login_superuser(&login))))
+		return;
+	login_leave_root(c, &login);
+	q->login = &login;
 }
 
 void cmd_query(struct ctl *c, const struct args *a)
@@ -264,10 +299,12 @@ void cmd_query(struct ctl *c, const struct args *a)
 			"nothing will be shown\n",
 			format);
 	groups_read(c, source_scope_of(c, a), &q.v);
+	choose_login(c, &q);
 	double seconds = watch_interval(a);
 	int64_t at_us = clock_monotonic_us();
 	for (;;) {
-		query_once(&q, format, delimiter);
+		if (!query_once(c, &q, format, delimiter))
+			fail_at_exit(c);
 		if (fflush(stdout) != 0 || seconds <= 0)
 			break;
 		watch_sleep(seconds, &at_us);

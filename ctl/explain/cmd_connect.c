@@ -1,5 +1,7 @@
 /* pgregentctl connect: connection strings for the addresses that the members report. Part of
  * pgregentctl. */
+#include "ctl/explain/connect.h"
+
 #include <unistd.h>
 
 #include "common/config/connection.h"
@@ -72,16 +74,16 @@ static const char *one_host_advice(const json_t *connection, const char *use)
 			 "switchover then disconnects its clients.";
 }
 
-static void print_use(const json_t *connection, const json_t *libpq, const struct use *use)
+static void print_use(const json_t *connection, const json_t *entry, const struct use *use)
 {
 	const json_t *endpoint =
 		json_object_get(json_object_get(connection, "endpoints"), use->name);
 	AUTO(buf) note = BUF_INIT(LIMIT_PATH);
-	if (string_of(libpq, use->name) == NULL)
+	if (string_of(entry, use->name) == NULL)
 		return;
 	text_print(COLOUR_BOLD, use->name);
 	printf(" (%s)\n%*s", use->purpose, INDENT, "");
-	print_line(string_of(libpq, use->name));
+	print_line(string_of(entry, use->name));
 	if (str_eq(use->name, "application") &&
 		json_is_true(json_object_get(connection, "through_pooler")))
 		buf_adds(&note,
@@ -92,6 +94,18 @@ static void print_use(const json_t *connection, const json_t *libpq, const struc
 			one_host_advice(connection, use->name));
 	print_paragraph(INDENT, &note);
 	printf("\n");
+}
+
+void connect_print_uses(const json_t *connection, const char *driver)
+{
+	const json_t *strings = json_object_get(connection, "strings");
+	for (size_t i = 0; i < json_array_size(strings); i++) {
+		const json_t *entry = json_array_get(strings, i);
+		if (!str_eq(member_str(entry, "driver"), driver))
+			continue;
+		for (unsigned k = 0; k < ARRAY_LEN(uses); k++)
+			print_use(connection, entry, &uses[k]);
+	}
 }
 
 static void print_how_to_use(const json_t *connection)
@@ -115,8 +129,7 @@ static void print_all(const json_t *connection)
 {
 	const json_t *strings = json_object_get(connection, "strings");
 	AUTO(buf) limit = BUF_INIT(LIMIT_PATH);
-	for (unsigned i = 0; i < ARRAY_LEN(uses); i++)
-		print_use(connection, json_array_get(strings, 0), &uses[i]);
+	connect_print_uses(connection, "libpq");
 	print_how_to_use(connection);
 	printf("\n");
 	if (json_path_int(connection, "timeout_s") != 0)
@@ -165,13 +178,18 @@ static void print_one(const json_t *connection, const char *driver, const char *
 	fail("The members report no string for %s", driver);
 }
 
+json_t *connect_describe(struct ctl *c, const char *scope)
+{
+	json_auto_t *status = gather_status(c, scope);
+	return json_incref(connection_of(status));
+}
+
 void cmd_connect(struct ctl *c, const struct args *a)
 {
 	const struct connection_options options = { .timeout_s = (int)option_seconds(a, "timeout",
 							    CONNECTION_TIMEOUT_MAX_S) };
 	const char *driver = args_value(a, "driver"), *use = args_value(a, "for");
-	json_auto_t *status = gather_status(c, source_scope_of(c, a));
-	json_t *connection = connection_of(status);
+	json_auto_t *connection = connect_describe(c, source_scope_of(c, a));
 	bool json = str_eq(args_value(a, "format"), "json");
 	if (!connection_set_strings(connection, &options)) {
 		if (options.timeout_s != 0 || use != NULL)

@@ -15,7 +15,7 @@ from features.pg_upgrade_rig import programs_of
 
 # A command that does not succeed counts as refused, unless it has printed that its work began or that the result is unknown.
 BEGAN = re.compile(r"Each member restores|Stopping the primary|(preparing|reverting|finishing): |Step 1 of|Backing up|Restoring the|Removed node|"
-                   r"removed the old|details: 5\d\d|status code=5\d\d|not accessible|not respond|status unknown|may still take effect")
+                   r"safely repeat|removed the old|details: 5\d\d|status code=5\d\d|not accessible|not respond|status unknown|may still take effect")
 
 
 def was_refused(command: Command) -> bool:
@@ -124,6 +124,18 @@ def edit_config(site: Site) -> Order:
     def record(command: Command) -> None:
         site.work_mem = {value} if command.ok else site.work_mem | {value}
     return ctl(site, "edit-config", "--force", "--quiet", "-p", "work_mem=" + value, record=record, promised=True, keeps_unlogged=True)
+
+
+def create_app(site: Site) -> Order:
+    """The database is dropped afterwards, because the steps that follow know only the ledger's databases."""
+    name = f"shop{site.step}"
+
+    def exists() -> bool:
+        return bool(ask(site.leader, f"SELECT count(*) FROM pg_database WHERE datname = '{name}'"))
+
+    def drop(_: Command) -> None:
+        site.leader.type("pgregentctl", "psql", "-c", f"DROP DATABASE IF EXISTS {name} WITH (FORCE)")
+    return ctl(site, "create-app", name, effect=exists, afterwards=drop, keeps_unlogged=True)
 
 
 def set_names(site: Site) -> Order:
@@ -333,4 +345,4 @@ def weights(site: Site) -> dict[Callable[[Site], Order | None], float]:
             restore_undo: 0.5 + 3 * restored, restore_finish: 0.5 + 4 * ("restore_keeps_old_data" in site.leader.look("status")),
             pg_upgrade: 0.7 if upgraded else 4, pg_upgrade_check: 0.5,
             pg_upgrade_back: 0.4 + 5 * upgraded, pg_upgrade_finish: 0.4 + 3 * upgraded, join: 1.5 + 8 * (len(site.nodes) < 3),
-            leave: 1.5 + 3 * (len(site.nodes) > 3), revoke_tokens: 0.3, set_names: 1}
+            leave: 1.5 + 3 * (len(site.nodes) > 3), revoke_tokens: 0.3, set_names: 1, create_app: 1}

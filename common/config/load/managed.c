@@ -34,6 +34,7 @@ void managed_fill_raft(json_t *tree)
 		if (json_is_object(json_object_get(known, "nodes")))
 			json_object_set(raft, "nodes", json_object_get(known, "nodes"));
 		json_object_set(raft, "quorum", json_object_get(known, "quorum"));
+		json_object_set(raft, "adopted", json_object_get(known, "adopted"));
 		json_object_set(raft, "site", json_object_get(known, "site"));
 		json_object_set(
 			raft, "certificate_unused", json_object_get(known, "certificate_unused"));

@@ -27,7 +27,7 @@ def pair(work):
 def query(ctl, *args, env=None):
     e = {"PGUSER": "postgres", "PGDATABASE": "postgres"}
     e.update(env or {})
-    return ctl.ok("query", *args, env=e)
+    return ctl.ok("query", *args, env=e, name="patronictl")
 
 
 def check_query(ctl):
@@ -51,6 +51,9 @@ def check_query(ctl):
     assert query(ctl, "-c", "SELECT 1", "-m", "n9").endswith("\tNo connection to member n9 is available\n")
     assert "| Field 1 " in query(ctl, "-c", "SELECT 1/0", "--format", "pretty")
     assert json.loads(query(ctl, "-c", "SELECT 1/0", "--format", "json")) == [{}]
+    for failing in (["-c", "SELECT 1/0"], ["-c", "SELECT 1", "-m", "n9"], ["-c", "SELECT 1", "-d", "missing"]):
+        ctl.fails("query", "-U", "postgres", *failing)
+    assert ctl.ok("query", "-U", "postgres", "-c", "CHECKPOINT").endswith("\tCHECKPOINT\n")
     for args, text in ((["-c", "x", "-f", "y"], b"--file and --command are mutually exclusive options"),
                        ([], b"You need to specify either --command or --file"),
                        (["-c", "x", "-m", "n1", "-r", "any"], b"--role and --member are mutually exclusive options")):

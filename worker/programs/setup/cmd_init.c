@@ -121,14 +121,10 @@ static void print_first_step(const struct setup *s)
 		       "that has ended.\n\n");
 	else if (s->o.adopt)
 		printf("The rules of the old pg_hba.conf stay in force. If they do not admit the "
-		       "applications' hosts, add one to postgresql.pg_hba with pgregentctl "
-		       "edit-config.\n\n");
+		       "applications' hosts, add one with pgregentctl edit-config --add-hba "
+		       "RULE.\n\n");
 	else
-		printf("Create a role for it with: %s%s%screateuser -h %s -p %lld --pwprompt "
-		       "USER\n\n",
-			geteuid() == 0 ? "sudo -u " : "", geteuid() == 0 ? s->user : "",
-			geteuid() == 0 ? " " : "", s->socket_dir,
-			(long long)json_path_int(registry_node(s->registry, s->name), "postgres"));
+		printf("Create a role and a database with: pgregentctl create-app NAME\n\n");
 }
 
 enum err_code command_init(struct setup *s, struct err *err)

@@ -11,12 +11,9 @@
 #include "worker/programs/etcd/managed/tokens.h"
 #include "worker/programs/etcd/managed/wire.h"
 
-#define REPLICATION_ROLE "pgregent_replication"
-#define REWIND_ROLE	 "pgregent_rewind"
-#define ADMIN_ROLE	 "pgregent_admin" /* only on an adopted server */
-#define WORDS_MAX	 16
-#define INIT_TTL_S	 8
-#define DCS_PATIENCE_MS	 20000
+#define WORDS_MAX	16
+#define INIT_TTL_S	8
+#define DCS_PATIENCE_MS 20000
 
 /* The command line. NULL: not given. */
 struct options {

@@ -7,11 +7,11 @@
  * generation has the authorities that grant access, and is replaced after a node has left. */
 #pragma once
 #include "common/dcs/etcd/embedded/embedded.h"
+#include "common/model/managed.h"
 #include "worker/programs/etcd/managed/pki.h"
 
 #define AUTHORITIES_FILE "authorities.json"
 #define IDENTITY_FILE	 "identity.key" /* the key by which the registry knows this node */
-#define CLIENT_NAME	 "pgregent"	/* the common name of a member's PostgreSQL login */
 
 json_t *authorities_new(struct err *err); /* without a generation */
 MUST_USE enum err_code authorities_add_generation(

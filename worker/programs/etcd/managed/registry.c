@@ -314,6 +314,8 @@ enum err_code registry_write_partners(const struct raft_settings *s, const json_
 			json_array_append(json_object_get(doc, "partner_addrs"),
 				json_object_get(node, "raft"));
 	}
+	json_object_set_new(
+		doc, "adopted", json_boolean(json_is_true(json_object_get(registry, "adopted"))));
 	if (registry_quorum(registry) != 0)
 		json_object_set_new(doc, "quorum", json_integer(registry_quorum(registry)));
 	const char *obstacle =

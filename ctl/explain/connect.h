@@ -1,0 +1,9 @@
+/* The connection strings, for the commands connect and create-app. Part of pgregentctl. */
+#pragma once
+#include "ctl/ctl.h"
+
+/* The object of common/config/connection.h that the members report, as a new reference. Ends the
+ * run if there is none. */
+json_t *connect_describe(struct ctl *c, const char *scope);
+/* One driver's string for each use. */
+void connect_print_uses(const json_t *connection, const char *driver);
