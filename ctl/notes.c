@@ -62,7 +62,9 @@ static const struct {
 		"--to restores a copy on each member while the cluster serves, shows what will\n"
 		"be lost, and asks. Times: '2031-01-01 14:30:00+01', '14:30', 'yesterday 14:30',\n"
 		"'10 minutes ago'. The old data is kept until --finish. Without options the state\n"
-		"of the restore is shown." },
+		"of the restore is shown.\n"
+		"To get one table back, add --copy: the cluster keeps its data, and a temporary\n"
+		"server with the data of that time starts on this node." },
 	{ "reinit",
 		"Deletes the member's data directory and clones it again from another member.\n"
 		"--from-remote builds a whole standby cluster again, after a restore or a major\n"

@@ -29,6 +29,7 @@
 #include "worker/server/site.h"
 #include "worker/server/slots/slots.h"
 #include "worker/server/slots/standby_slots_apply.h"
+#include "worker/server/backup/temporary_copy.h"
 #include "worker/server/backup/verification.h"
 #include "worker/server/upkeep.h"
 #include "worker/server/watchdog_orders.h"
@@ -70,6 +71,7 @@ static void after_turn(struct loop *l, void *arg)
 	standby_slots_follow(&w->server);
 	backup_follow(&w->server);
 	verification_follow(&w->server, demand_of(&w->requests));
+	temporary_copy_follow(&w->server, w->requests.upgrade_id != 0 || w->shutdown_asked);
 	archive_check_follow(&w->server);
 	repair_follow(&w->server);
 	watchdog_follow_lease(&w->server);

@@ -23,6 +23,9 @@ static const struct {
 	{ API_RESTORE, "switch", CMD_RESTORE_SWITCH },
 	{ API_RESTORE, "cancel", CMD_RESTORE_CANCEL },
 	{ API_RESTORE, "finish", CMD_RESTORE_FINISH },
+	{ API_RESTORE, "flush", CMD_NONE }, /* it only archives WAL sooner */
+	{ API_RESTORE, "copy", CMD_COPY },
+	{ API_RESTORE, "remove-copy", CMD_REMOVE_COPY },
 	{ API_PG_UPGRADE, "show", CMD_NONE },
 	{ API_PG_UPGRADE, "check", CMD_PG_UPGRADE },
 	{ API_PG_UPGRADE, "start", CMD_PG_UPGRADE },

@@ -27,7 +27,7 @@ json_t *backup_post(struct ctl *c, const json_t *member, const char *route, cons
 	const char *error = json_path_text(doc, "error");
 	buf_reset(why);
 	if (a.status == 501 || a.status == 404)
-		buf_adds(why, "it runs Patroni or an older pgregent, which cannot take part");
+		buf_adds(why, BACKUP_UNSUPPORTED);
 	else if (doc == NULL || error != NULL)
 		buf_add_shown(why, error != NULL ? error : a.body);
 	answer_done(&a);

@@ -9,9 +9,9 @@
 #include "common/core/str.h"
 #include "common/dcs/restore_key.h"
 #include "common/ext/json.h"
+#include "common/model/temporary_copy.h"
 #include "common/status/catalogue.h"
 #include "ctl/backup/backup.h"
-#include "ctl/backup/target.h"
 #include "ctl/follow.h"
 #include "ctl/terminal/interrupt.h"
 #include "ctl/operations.h"
@@ -54,23 +54,6 @@ static void change(struct run *r, const char *action, int64_t id)
 
 /* ---- reporting ---- */
 
-static struct shown target_text(const char *target)
-{
-	struct restore_target t;
-	struct shown out;
-	bool parsed = restore_target_parse(target, &t);
-	if (parsed && t.kind == TARGET_IS_TIME)
-		return backup_time(t.wall_us);
-	snprintf(out.s, sizeof(out.s), "%s%s",
-		t.kind == TARGET_IS_LSN	     ? "LSN "
-		: t.kind == TARGET_IS_BACKUP ? "the end of backup "
-					     : "",
-		!parsed			     ? "the data that was set aside"
-		: t.kind == TARGET_IS_LATEST ? "the end of WAL"
-					     : target);
-	return out;
-}
-
 static enum restore_part part_of(const json_t *entry)
 {
 	for (enum restore_part part = RESTORE_PART_NONE; part < RESTORE_PART_COUNT; part++) {
@@ -104,7 +87,7 @@ static void show(const void *arg)
 			r->v.scope, r->c->prog);
 		return;
 	}
-	printf("Restore to %s, phase %s: %s.\n", target_text(r->r.target).s,
+	printf("Restore to %s, phase %s: %s.\n", restore_target_text(r->r.target).s,
 		restore_phase_word(r->r.phase), phases[r->r.phase]);
 	if (r->r.phase == RESTORE_ABORTED) {
 		printf("Cause: %s\n", r->r.reason);
@@ -209,24 +192,6 @@ static void switch_over(struct run *r, int64_t id)
 
 /* ---- --to ---- */
 
-static void read_target(const struct run *r, char out[static RESTORE_TARGET_BYTES])
-{
-	const char *text = args_value(r->a, "to");
-	struct when when;
-	if (!restore_read_target(text, clock_wall_us(), out, RESTORE_TARGET_BYTES, &when))
-		fail_usage(
-			"Invalid value for '--to': '%s' is not latest, an LSN, a backup's label, "
-			"or a time such as " WHEN_FORMS ".",
-			text);
-	printf("Target: %s%s.\n", target_text(out).s,
-		when.zone_assumed
-			? ". The time had no offset, so the zone of this machine was assumed"
-			: "");
-	if (when.occurs_twice)
-		printf("Warning: that time occurs twice, because summer time ends then. This is "
-		       "the later one. For the earlier one, give its offset.\n");
-}
-
 /* Of the members that answer the body with a position; NULL if none does. */
 static const json_t *most_wal(struct run *r, const json_t *body, bool *out_primary)
 {
@@ -329,19 +294,9 @@ static void check(struct run *r, const json_t *lead, json_t *body)
 		fail("The restore is not possible; nothing was changed");
 }
 
-/* 0: none was given. */
-static int64_t chosen_timeline(const struct run *r)
-{
-	const char *text = args_value(r->a, "timeline");
-	int64_t timeline = 0;
-	if (text != NULL && (!str_to_i64(text, &timeline) || timeline < 1 || timeline > UINT32_MAX))
-		fail_usage("Invalid value for '--timeline': '%s' is not a timeline ID.", text);
-	return timeline;
-}
-
 static int64_t begin(struct run *r, const char *target)
 {
-	int64_t timeline = chosen_timeline(r);
+	int64_t timeline = restore_option_timeline(r->a);
 	json_auto_t *body = json_pack("{s:s,s:s,s:I,s:b}", "action", "check", "target", target,
 		"timeline", (json_int_t)timeline, "timeline_fixed", timeline != 0);
 	const json_t *member = member_to_lead(r, target);
@@ -384,8 +339,8 @@ static void print_loss(struct run *r)
 		printf("Warning: %s.\n", stopped);
 	else if (!str_eq(r->r.target, "latest"))
 		printf("The target was reached: %s\n", stopped);
-	printf("EVERY TRANSACTION committed after %s%s WILL BE LOST", target_text(r->r.target).s,
-		r->r.timeline_fixed ? " of that timeline" : "");
+	printf("EVERY TRANSACTION committed after %s%s WILL BE LOST",
+		restore_target_text(r->r.target).s, r->r.timeline_fixed ? " of that timeline" : "");
 	if (at != NULL && str_to_lsn(at, &lsn) && position > lsn)
 		printf(": about %s of WAL so far", backup_bytes((int64_t)(position - lsn)).s);
 	printf(".\n");
@@ -394,10 +349,10 @@ static void print_loss(struct run *r)
 static void restore(struct run *r)
 {
 	char target[RESTORE_TARGET_BYTES], question[LIMIT_NAME + 80];
-	read_target(r, target);
+	restore_option_target(r->a, target);
 	/* --check must neither cancel nor finish a restore that it has not begun. */
 	bool resumes = restore_runs(&r->r) && str_eq(r->r.target, target) &&
-		       chosen_timeline(r) == (r->r.timeline_fixed ? r->r.timeline : 0) &&
+		       restore_option_timeline(r->a) == (r->r.timeline_fixed ? r->r.timeline : 0) &&
 		       !args_has(r->a, "check");
 	if (restore_runs(&r->r) && !resumes)
 		show(r);
@@ -536,28 +491,46 @@ static void finish(struct run *r)
 		wait_until_finished(r);
 }
 
+/* ---- the command ---- */
+
+static void make_copy(struct run *r)
+{
+	char target[RESTORE_TARGET_BYTES];
+	restore_option_target(r->a, target);
+	restore_copy_make(&r->f, target, restore_option_timeline(r->a));
+}
+
+static void show_all(struct run *r)
+{
+	json_auto_t *copies = restore_copy_gather(&r->f);
+	json_object_del(r->f.state, COPY_DOCUMENT);
+	json_object_del(r->f.state, COPY_UNKNOWN);
+	json_object_set(r->f.state, "copies", copies);
+	follow_print_state(&r->f);
+	if (!args_want_json(r->a))
+		restore_copy_print(&r->f, copies);
+}
+
 void cmd_restore(struct ctl *c, const struct args *a)
 {
 	static struct run r;
 	r = (struct run){ .c = c,
 		.a = a,
 		.f = { .route = "/pgregent/restore", .decode = decode, .show = show, .arg = &r } };
-	if (args_has(a, "to") + args_has(a, "undo") + args_has(a, "finish") > 1)
-		fail_usage("Only one of --to, --undo and --finish is allowed.");
-	if (args_has(a, "format") &&
-		(args_has(a, "to") || args_has(a, "undo") || args_has(a, "finish")))
-		fail_usage("Option '--format' is not for --to, --undo or --finish.");
-	if (!args_has(a, "to") && (args_has(a, "check") || args_has(a, "timeline")))
-		fail_usage("Options '--check' and '--timeline' need --to TARGET.");
+	restore_check_options(a);
 	follow_open(&r.f, c, a, "restore", &r.v);
-	if (args_has(a, "to"))
+	if (args_has(a, "copy"))
+		make_copy(&r);
+	else if (args_has(a, "remove-copy"))
+		restore_copy_remove(&r.f);
+	else if (args_has(a, "to"))
 		restore(&r);
 	else if (args_has(a, "undo"))
 		undo(&r);
 	else if (args_has(a, "finish"))
 		finish(&r);
 	else
-		follow_print_state(&r.f);
+		show_all(&r);
 	follow_close(&r.f);
 	source_done(&r.v);
 }

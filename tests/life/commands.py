@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 import psycopg2
 
-from life.application import Session
+from life.application import DATABASE, Session
 from life.cluster_site import Site, Switch
 from life.hosts import Command, Host
 from life.ledger import ABSENT, Loss, Violation
@@ -15,7 +15,8 @@ from features.pg_upgrade_rig import programs_of
 
 # A command that does not succeed counts as refused, unless it has printed that its work began or that the result is unknown.
 BEGAN = re.compile(r"Each member restores|Stopping the primary|(preparing|reverting|finishing): |Step 1 of|Backing up|Restoring the|Removed node|"
-                   r"safely repeat|removed the old|details: 5\d\d|status code=5\d\d|not accessible|not respond|status unknown|may still take effect")
+                   r"safely repeat|removed the old|details: 5\d\d|status code=5\d\d|not accessible|not respond|status unknown|may still take effect|"
+                   r"temporary copy")
 
 
 def was_refused(command: Command) -> bool:
@@ -214,6 +215,27 @@ def restore_check(site: Site) -> Order | None:
     return ctl(site, "restore", "--to", stamp(at), "--check", promised=can_restore(site), keeps_unlogged=True)
 
 
+def restore_copy(site: Site) -> Order | None:
+    """The copy stays during the later steps, until restore_remove_copy or its own lack of room."""
+    if (at := recoverable_time(site)) is None:
+        return None
+    host = site.any_node()
+
+    def record(command: Command) -> None:
+        if psql := re.search(r"(?m)^  (\S+/psql .*) -d ", command.output):
+            found = host.type(*psql[1].split(), "-d", DATABASE, "-Atc", "SELECT coalesce(max(n), 0) FROM journal")
+            if (int(found.output) if found.ok else ABSENT) not in site.ledger.heads_at(DATABASE, at):
+                raise Violation(f"the copy of {command.line} does not end with a transaction of that time: {found.output}")
+    return Order(host, ["pgregentctl", "restore", "--to", stamp(at), "--copy"], promised=can_restore(site), record=record, keeps_unlogged=True)
+
+
+def restore_remove_copy(site: Site) -> Order:
+    def record(command: Command) -> None:
+        if command.ok and "a temporary copy" in site.leader.look("status"):
+            raise Violation(f"status shows a temporary copy after {command.line}")
+    return ctl(site, "restore", "--remove-copy", promised=site.undisturbed(), record=record, keeps_unlogged=True)
+
+
 def restore_undo(site: Site) -> Order:
     def record(command: Command) -> None:
         switches = list(site.switches)
@@ -342,6 +364,7 @@ def weights(site: Site) -> dict[Callable[[Site], Order | None], float]:
     upgraded, restored = site.upgrade_open, site.undo_offered
     return {switchover: 3, failover: 1, scheduled_switchover: 0.7, scheduled_restart: 0.7, restart: 2, rolling_restart: 2, reinit: 2 + 2 * upgraded,
             reload: 1, edit_config: 1.5, agent_upgrade: 1, backup: 3, verify: 1.5, restore: 4, restore_latest: 1, restore_check: 1,
+            restore_copy: 1.5, restore_remove_copy: 1,
             restore_undo: 0.5 + 3 * restored, restore_finish: 0.5 + 4 * ("restore_keeps_old_data" in site.leader.look("status")),
             pg_upgrade: 0.7 if upgraded else 4, pg_upgrade_check: 0.5,
             pg_upgrade_back: 0.4 + 5 * upgraded, pg_upgrade_finish: 0.4 + 3 * upgraded, join: 1.5 + 8 * (len(site.nodes) < 3),

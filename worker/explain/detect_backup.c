@@ -6,6 +6,7 @@
 #include "common/core/str.h"
 #include "common/ext/json.h"
 #include "worker/explain/explain.h"
+#include "worker/server/backup/temporary_copy.h"
 #include "worker/ha/cluster_ops/restore.h"
 #include "worker/server/backup/backup.h"
 
@@ -29,9 +30,21 @@ void restore_changes(struct explain *ex, const struct cluster *c, bool first)
 			.state = restore_phase_word(r->phase));
 }
 
+static void detect_temporary_copy(struct explain *ex)
+{
+	if (!temporary_copy_exists(ex->server))
+		return;
+	const json_t *copy = temporary_copy_peek(ex->server);
+	condition_holds(&ex->conditions, CONDITION_TEMPORARY_COPY,
+		.at = json_path_str(copy, COPY_TARGET), .state = json_path_str(copy, COPY_STATE),
+		.setting = json_path_str(copy, COPY_DIRECTORY),
+		.reason = json_path_str(copy, COPY_ERROR));
+}
+
 bool detect_restore(struct explain *ex)
 {
 	const struct restore *r = restore_peek(ex->store->c);
+	detect_temporary_copy(ex);
 	/* That data is still there after a major upgrade, when /restore no longer applies. */
 	if (restore_kept_peek(ex->server) != NULL)
 		condition_holds(&ex->conditions, CONDITION_RESTORE_KEEPS_OLD_DATA,

@@ -231,11 +231,12 @@ static void show(struct requests *rq, uint64_t id)
 				follows && str_eq(m->state, "running") &&
 					m->timeline >= r->data_timeline));
 	}
-	answer(rq, id,
-		json_pack("{s:o?,s:o,s:o,s:O?,s:I}", "restore",
-			r != NULL ? restore_encode(r) : NULL, "members", parts, "consumers",
-			requests_consumers(rq), "prepared", restore_result_peek(rq->server),
-			"position", (json_int_t)(f->valid ? pg_sql_position(f) : 0)));
+	json_t *doc = json_pack("{s:o?,s:o,s:o,s:O?,s:I}", "restore",
+		r != NULL ? restore_encode(r) : NULL, "members", parts, "consumers",
+		requests_consumers(rq), "prepared", restore_result_peek(rq->server), "position",
+		(json_int_t)(f->valid ? pg_sql_position(f) : 0));
+	requests_describe_copy(rq, doc);
+	answer(rq, id, doc);
 }
 
 /* The restored data would get no primary at a superseded site (X261). */
@@ -363,22 +364,26 @@ static void finish(struct requests *rq, uint64_t id)
 		ask(rq, id, "finish", NULL, NULL);
 }
 
+/* intent_is_known() has refused any other action. */
 void requests_restore(struct requests *rq, uint64_t id, const json_t *body)
 {
 	const char *action = json_path_str(body, "action");
 	if (str_eq(action, "show"))
 		show(rq, id);
+	else if (str_eq(action, "remove-copy"))
+		requests_remove_copy(rq, id);
 	else if (rq->g->set.citus)
 		refuse(rq, id, 409, "restore is not supported in a Citus cluster");
 	else if (str_eq(action, "switch") || str_eq(action, "cancel"))
 		change(rq, id, body, str_eq(action, "cancel"));
 	else if (str_eq(action, "finish"))
 		finish(rq, id);
-	else if (!str_eq(action, "check") && !str_eq(action, "start"))
-		refuse(rq, id, 400,
-			"action: show, check, start, switch, cancel or finish is allowed");
 	else if (!has_section(rq, id))
 		return;
+	else if (str_eq(action, "flush"))
+		ask(rq, id, "flush", NULL, NULL);
+	else if (str_eq(action, "copy"))
+		requests_copy(rq, id, body);
 	else if (str_eq(action, "check"))
 		check(rq, id, body);
 	else

@@ -39,6 +39,10 @@ json_t *requests_consumers(const struct requests *rq);
 /* backup_request.c */
 void requests_backup(struct requests *rq, uint64_t id, const json_t *body);
 void requests_restore(struct requests *rq, uint64_t id, const json_t *body);
+/* copy_request.c */
+void requests_copy(struct requests *rq, uint64_t id, const json_t *body);
+void requests_remove_copy(struct requests *rq, uint64_t id);
+void requests_describe_copy(struct requests *rq, json_t *out);
 /* restore_check.c */
 void requests_watch_check(struct requests *rq, int64_t restore_id);
 /* facts_answer.c */

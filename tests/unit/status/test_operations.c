@@ -207,7 +207,8 @@ static void test_an_action_without_a_row_is_refused(void **state)
 		{ API_BACKUP, "start",
 			"action: now, list, verify, new-repository, set-aside or show is allowed" },
 		{ API_RESTORE, NULL,
-			"action: show, check, start, switch, cancel or finish is allowed" },
+			"action: show, check, start, switch, cancel, finish, flush, copy or "
+			"remove-copy is allowed" },
 		{ API_PG_UPGRADE, "x",
 			"action: show, check, start, commit, back or finish is allowed" },
 	};

@@ -4,6 +4,7 @@
  * that the restore ID has replaced, and "verify" is a scratch copy. Their WAL and tablespaces are
  * on the volumes of the data directory's, in directories with the prefix OUTSIDE_PREFIX. */
 #pragma once
+#include "common/core/child.h"
 #include "common/model/history.h"
 #include "common/model/restore.h"
 #include "worker/programs/step/step.h"
@@ -191,6 +192,9 @@ void s3_move(
 void stop_find(const struct repo *r, const struct restore *plan, const char *dir, struct stop *out);
 void stop_check_tablespaces(
 	const struct repo *r, const struct restore *plan, const char *dir, const struct stop *stop);
+/* Gives the target latest a stop too, and fails if replay would create a tablespace before it. */
+void stop_confine(
+	const struct repo *r, const struct restore *plan, const char *dir, struct stop *stop);
 /* The time of the first commit that only pg_wal of this member has; INT64_MAX if there is none. */
 int64_t stop_first_unarchived_us(
 	const struct repo *r, const struct lineage *l, struct segment last);
@@ -206,9 +210,13 @@ PGconn *inspect_log_in_anywhere(const struct job *j, int major);
 void inspect_copy(const struct replay *p, struct buf *out_faults); /* in sentences */
 
 /* replay.c */
+struct path postgres_program(const struct job *j);
 struct path postgres_dir(const struct job *j);
 int postgres_major(const struct job *j);
 void replay_run(const struct job *j, struct replay *p);
+/* Starts a directory that replay_run() has promoted, as isolated as it was then. */
+struct child replay_start_recovered(const struct job *j, const char *dir, const char *log_file);
+bool replay_is_open(const char *dir); /* its server accepts connections */
 
 /* layout.c */
 struct path layout_obstacle(const struct job *j);  /* "" = none */
@@ -219,8 +227,9 @@ void step_layout(struct job *j);
 json_t *copies_links(const char *dir); /* "pg_wal" and "pg_tblspc/OID" to where they lead */
 void copies_check_place(const struct job *j);
 /* Only the files of the backup: nothing is set up for recovery. places: OID to location, or NULL.
- */
-void copies_fetch(const struct repo *r, const char *label, const char *dir, json_t *places);
+ * options: an array of further options for pgBackRest, or NULL. */
+void copies_fetch(const struct repo *r, const char *label, const char *dir, json_t *places,
+	const json_t *options);
 void copies_restore(const struct repo *r, const char *label, const char *name);
 void copies_remove(const char *dir);
 struct path copies_before(const struct job *j, int64_t id);
@@ -232,6 +241,7 @@ void step_maintain(struct job *j);
 void step_backup(struct job *j);
 void step_list(struct job *j);
 void archive_flush(const struct repo *r);
+void step_flush(struct job *j);
 
 /* stanza.c */
 struct path stanza_newest_label(const struct repo *r); /* of any database system; "" = none */

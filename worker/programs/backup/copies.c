@@ -146,12 +146,14 @@ static void remove_recovery_settings(const char *dir)
 
 /* From 2.55 on, --type=none refuses a backup outside the history of the archive's highest timeline,
  * and admits no --target-timeline that would turn the check off. */
-void copies_fetch(const struct repo *r, const char *label, const char *dir, json_t *places)
+void copies_fetch(const struct repo *r, const char *label, const char *dir, json_t *places,
+	const json_t *options)
 {
 	const char *const fixed[] = { "restore", "--type=standby", "--target-timeline=current",
 		"--set", label, "--pg1-path", dir };
 	size_t n = ARRAY_LEN(fixed);
-	AUTO_FREE const char **args = calloc(n + json_object_size(places) + 1, sizeof(*args));
+	AUTO_FREE const char **args =
+		calloc(n + json_object_size(places) + json_array_size(options) + 1, sizeof(*args));
 	json_auto_t *maps = json_array();
 	const char *oid;
 	json_t *place;
@@ -166,6 +168,8 @@ void copies_fetch(const struct repo *r, const char *label, const char *dir, json
 			fail("out of memory");
 		args[n++] = json_string_value(map);
 	}
+	for (size_t i = 0; i < json_array_size(options); i++)
+		args[n++] = json_string_value(json_array_get(options, i));
 	repo_run(r, request_number(r->j, "timeout"), args);
 	remove_recovery_settings(dir);
 	files_remove(path_of("%s/standby.signal", dir).s);
@@ -191,7 +195,7 @@ void copies_restore(const struct repo *r, const char *label, const char *name)
 	}
 	files_make_dir(j->work.s, 0700);
 	files_make_dir(dir.s, 0700);
-	copies_fetch(r, label, dir.s, places);
+	copies_fetch(r, label, dir.s, places, NULL);
 	const char *wal = json_string_value(json_object_get(live, "pg_wal"));
 	if (wal == NULL)
 		return;

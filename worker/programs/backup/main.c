@@ -18,6 +18,7 @@
 #include "common/ext/json.h"
 #include "worker/programs/backup/leader_note.h"
 #include "worker/programs/backup/settings.h"
+#include "worker/programs/backup/temporary_copy.h"
 #include "worker/programs/backup/verify.h"
 
 #define LOCK_S 3600
@@ -39,6 +40,10 @@ static const struct step {
 	{ "autoverify", step_autoverify, NULL, false },
 	{ "verify-state", step_verify_state, NULL, false },
 	{ "verify-clean", step_verify_clean, NULL, false },
+	{ "flush", step_flush, NULL, false },
+	{ "copy-restore", step_copy_restore, COPY_STEP_LOCK, false },
+	{ "copy-serve", step_copy_serve, COPY_STEP_LOCK, false },
+	{ "copy-remove", step_copy_remove, COPY_STEP_LOCK, false },
 	{ "layout", step_layout, NULL, false },
 	{ "survey", step_survey, NULL, false },
 	{ "check", step_plan, NULL, false },
@@ -203,7 +208,9 @@ int main(int argc, char **argv)
 	umask(027);
 	if (step->run == step_verify || step->run == step_autoverify)
 		scratch_guard(&self.job, step->run == step_autoverify);
-	process_own_descendants();
+	/* That step shuts its server down, where the others kill theirs. */
+	if (step->run != step_copy_serve)
+		process_own_descendants();
 	/* These need the disk space, and pgBackRest's lock for restores. */
 	if (step->run == step_plan || step->run == step_restore || step->run == step_clone)
 		scratch_reclaim(&self.job);
@@ -212,7 +219,8 @@ int main(int argc, char **argv)
 		self.job.sockets =
 			path_of("%s/%s", request_text(&self.job, "runtime_dir"), step->lock);
 	}
-	passphrase_choose(&self.job, "own", ASK_S);
+	if (step->run != step_copy_serve && step->run != step_copy_remove)
+		passphrase_choose(&self.job, "own", ASK_S);
 	if (step->run == step_bootstrap || step->run == step_inspect)
 		passphrase_choose(&self.job, "source", ASK_S);
 	if (step->run == step_note_move)

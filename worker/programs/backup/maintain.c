@@ -28,6 +28,13 @@ void archive_flush(const struct repo *r)
 	repo_run_online(r, ASK_S, "check", NULL);
 }
 
+void step_flush(struct job *j)
+{
+	struct repo r;
+	repo_need(j, &r);
+	archive_flush(&r);
+}
+
 static const char settings_query[] = "WITH files AS (SELECT * FROM pg_file_settings)"
 				     " SELECT current_setting('archive_mode'), " BACKUP_RIVAL_SQL;
 

@@ -11,7 +11,6 @@
 
 #include "common/config/sections/backup.h"
 #include "common/config/validate/program.h"
-#include "common/core/child.h"
 #include "worker/programs/backup/backup.h"
 
 #define ARGS_MAX      80
@@ -29,7 +28,7 @@ struct capacity {
 	long prepared, connections, locks;
 };
 
-static struct path postgres_program(const struct job *j)
+struct path postgres_program(const struct job *j)
 {
 	struct path program = { "" };
 	if (!program_find(NULL, request_text(j, "postgres"), program.s, sizeof(program.s)))
@@ -131,12 +130,20 @@ static long configured(const struct job *j, const char *name)
 	return strtol(request_text(j, path_of("settings.%s", name).s), NULL, 10);
 }
 
+static struct capacity capacity_of(const struct job *j, const char *dir)
+{
+	struct capacity c = { .prepared = configured(j, "max_prepared_transactions"),
+		.connections = configured(j, "max_connections"),
+		.locks = configured(j, "max_locks_per_transaction") };
+	capacity_raise(&c, dir);
+	return c;
+}
+
 /* Nothing records how many replication origins the WAL uses, and room for all costs only a few MB.
  */
-static void add_capacity(const struct replay *p, const struct capacity *c, struct arguments *a)
+static void add_capacity(int major, const struct capacity *c, struct arguments *a)
 {
-	add(a, "--%s=%d",
-		p->repo->major >= 18 ? "max_active_replication_origins" : "max_replication_slots",
+	add(a, "--%s=%d", major >= 18 ? "max_active_replication_origins" : "max_replication_slots",
 		ORIGINS_MAX);
 	if (c->prepared > 0)
 		add(a, "--max_prepared_transactions=%ld", c->prepared);
@@ -147,7 +154,7 @@ static void add_capacity(const struct replay *p, const struct capacity *c, struc
 }
 
 /* The command line takes precedence over postgresql.auto.conf, which is read in any case. */
-static void add_settings(const struct job *j, const struct replay *p, struct arguments *a)
+static void add_settings(const struct job *j, int major, struct arguments *a)
 {
 	static const char *const fixed[] = { "listen_addresses=", ("port=" PRIVATE_PORT), "ssl=off",
 		"cluster_name=pgregent-backup", "logging_collector=off", "log_destination=stderr",
@@ -155,8 +162,7 @@ static void add_settings(const struct job *j, const struct replay *p, struct arg
 		"hot_standby=off", "shared_buffers=128MB", "huge_pages=off", "autovacuum=off",
 		"max_worker_processes=0", "max_logical_replication_workers=0",
 		"synchronous_standby_names=", "primary_conninfo=", "recovery_min_apply_delay=0",
-		"recovery_end_command=", "archive_cleanup_command=", "restart_after_crash=off",
-		"archive_mode=on" };
+		"recovery_end_command=", "archive_cleanup_command=" };
 	const char *name;
 	json_t *value;
 	add(a, "--config_file=%s/empty.conf", j->sockets.s);
@@ -165,31 +171,50 @@ static void add_settings(const struct job *j, const struct replay *p, struct arg
 	add(a, "--unix_socket_directories=\"%s\"", j->sockets.s);
 	for (unsigned i = 0; i < ARRAY_LEN(fixed); i++)
 		add(a, "--%s", fixed[i]);
+	/* postgresql.auto.conf may name the files of the member's own server. */
+	add(a, "--external_pid_file=%s/external.pid", j->sockets.s);
+	if (major < 15)
+		add(a, "--stats_temp_directory=pg_stat_tmp");
+	json_object_foreach(json_object_get(j->request, "settings"), name, value)
+	{
+		add(a, "--%s=%s", name, json_string_value(value));
+	}
+}
+
+static void add_recovery(const struct replay *p, struct arguments *a)
+{
+	add(a, "--restart_after_crash=off");
 	/* The shutdown must complete the segment. Before 15 it does so only if there is a command.
 	 */
+	add(a, "--archive_mode=on");
 	add(a, "--archive_command=%s", p->repo->major < 15 ? "false" : "");
 	if (p->repo->major >= 15)
 		add(a, "--archive_library=");
 	/* The archive may still lack the last segments, and standbys ask for them. */
 	if (p->promote)
 		add(a, "--wal_keep_size=128MB");
-	json_object_foreach(json_object_get(j->request, "settings"), name, value)
-	{
-		add(a, "--%s=%s", name, json_string_value(value));
-	}
 	add_restore_command(p, a);
 	add_target(p, a);
 }
 
-static struct child start(
-	const struct job *j, const struct replay *p, const struct capacity *c, int log)
+/* p NULL: the recovery of dir has ended before. */
+static struct child start(const struct job *j, const char *dir, const struct replay *p,
+	const struct capacity *c, const char *log_file)
 {
 	struct arguments a = { .count = 0 };
+	int major = data_major(dir);
+	AUTO_FD log = open(log_file, O_WRONLY | O_CREAT | O_TRUNC | O_APPEND | O_CLOEXEC, 0600);
+	if (log < 0)
+		fail("could not create %s: %m", log_file);
 	add(&a, "%s", postgres_program(j).s);
 	add(&a, "-D");
-	add(&a, "%s", p->dir);
-	add_settings(j, p, &a);
-	add_capacity(p, c, &a);
+	add(&a, "%s", dir);
+	add_settings(j, major, &a);
+	add_capacity(major, c, &a);
+	if (p != NULL)
+		add_recovery(p, &a);
+	else
+		add(&a, "--archive_mode=off");
 	struct err err = ERR_INIT;
 	struct child server = { .argv = (const char *const *)a.list,
 		.output = log,
@@ -198,7 +223,8 @@ static struct child start(
 	if (child_start(&server, &err) == ERR_SYS)
 		fail_for_now("%s", err.text);
 	if (err.code != ERR_OK)
-		fail("could not replay the WAL: %s", err.text);
+		fail("could not %s: %s", p != NULL ? "replay the WAL" : "start PostgreSQL",
+			err.text);
 	server.argv = NULL;
 	return server;
 }
@@ -234,7 +260,7 @@ static _Noreturn void explain(const char *log)
 	fail("could not replay the WAL: %s %s (see %s)", cause, detail, log);
 }
 
-static bool is_open(const char *dir)
+bool replay_is_open(const char *dir)
 {
 	AUTO(buf) text = BUF_INIT(8192);
 	return files_read(path_of("%s/postmaster.pid", dir).s, &text) &&
@@ -251,7 +277,6 @@ static void prepare_files(const struct job *j, const char *dir)
 	files_remove(path_of("%s/postmaster.pid", dir).s);
 	files_remove(path_of("%s/standby.signal", dir).s);
 	files_remove(path_of("%s/promote", dir).s);
-	files_write(path_of("%s/recovery.signal", dir).s, "");
 }
 
 static bool recover(
@@ -260,12 +285,10 @@ static bool recover(
 	char line[80];
 	bool opened;
 	prepare_files(j, p->dir);
-	AUTO_FD log = open(file, O_WRONLY | O_CREAT | O_TRUNC | O_APPEND | O_CLOEXEC, 0600);
-	if (log < 0)
-		fail("could not create %s: %m", file);
+	files_write(path_of("%s/recovery.signal", p->dir).s, "");
 	time_limit(request_number(j, "timeout"), "WAL replay");
-	struct child server = start(j, p, c, log);
-	while ((opened = !child_wait(&server, 0)) && !is_open(p->dir)) {
+	struct child server = start(j, p->dir, p, c, file);
+	while ((opened = !child_wait(&server, 0)) && !replay_is_open(p->dir)) {
 		if (j->while_waiting != NULL)
 			j->while_waiting();
 		wait_sleep(LOOK_MS);
@@ -289,13 +312,17 @@ static bool recover(
 void replay_run(const struct job *j, struct replay *p)
 {
 	struct path file = path_of("%s/postgres.log", j->sockets.s);
-	struct capacity c = { .prepared = configured(j, "max_prepared_transactions"),
-		.connections = configured(j, "max_connections"),
-		.locks = configured(j, "max_locks_per_transaction") };
-	capacity_raise(&c, p->dir);
+	struct capacity c = capacity_of(j, p->dir);
 	while (!recover(j, p, &c, file.s)) {
 		if (!files_exist(path_of("%s/recovery.signal", p->dir).s) ||
 			!capacity_raise(&c, p->dir))
 			explain(file.s);
 	}
+}
+
+struct child replay_start_recovered(const struct job *j, const char *dir, const char *log_file)
+{
+	struct capacity c = capacity_of(j, dir);
+	prepare_files(j, dir);
+	return start(j, dir, NULL, &c, log_file);
 }

@@ -256,3 +256,33 @@ void stop_check_tablespaces(
 	if (stop->lsn == 0 || record.lsn < stop->lsn)
 		plan_check_tablespaces(r, plan->backup);
 }
+
+/* Unlike stop_check_tablespaces(), this always reads the WAL. The member may lag behind the
+ * archive, or the tablespace may have been dropped since, so its own tablespaces prove nothing. */
+void stop_confine(
+	const struct repo *r, const struct restore *plan, const char *dir, struct stop *stop)
+{
+	static struct lineage l; /* large */
+	AUTO(wal_reader) wal = wal_reader_of_archive(r, plan->timeline, dir, &l);
+	struct backup b = plan_find(r, plan->backup);
+	struct wal_record record;
+	uint64_t from, until = stop->lsn != 0 ? stop->lsn : UINT64_MAX;
+	if (!str_to_lsn(json_path_str(b.json, "lsn.start"), &from))
+		fail("backup %s has no start LSN", plan->backup);
+	if (until == UINT64_MAX)
+		stop->lsn = b.stop_lsn;
+	wal.end = repo_last_segment(r, plan->timeline).lsn + r->segment_size;
+	wal_reader_seek(&wal, from);
+	while (wal_reader_next(&wal, &record) && record.lsn < until) {
+		if (record.kind == WAL_CREATE_TABLESPACE && record.lsn >= from)
+			fail("a tablespace was created after backup %s, and WAL replay would write "
+			     "into its location: choose a target before that, or after a later "
+			     "backup",
+				plan->backup);
+		if (until == UINT64_MAX && record.kind == WAL_COMMIT && record.lsn >= b.stop_lsn)
+			*stop = (struct stop){ .lsn = record.lsn, .inclusive = true };
+	}
+	if (wal.next < stop->lsn)
+		fail("the archive lacks WAL after %s",
+			segment_name(r, plan->timeline, wal.next - 1).s);
+}

@@ -1,12 +1,7 @@
 /* Proves the newest backup by restoring it into a scratch directory. The response has a "verdict"
  * (common/model/verification.h), which each stage sets to what a failure in it would mean. Part of
  * pgregent-backup. */
-#include <fcntl.h>
-#include <stdio.h>
 #include <string.h>
-#include <sys/statvfs.h>
-#include <sys/syscall.h>
-#include <unistd.h>
 
 #include "common/core/wait.h"
 #include "common/ext/json.h"
@@ -15,9 +10,6 @@
 #include "worker/programs/backup/verify.h"
 
 #define CATCH_UP_S 30
-/* The space below which the agent warns of a full WAL volume (docs/reference/disk-space.md). */
-#define RESERVE_SHARE 10
-#define RESERVE_MAX   (INT64_C(2) << 30)
 
 static struct {
 	struct job *job;
@@ -38,17 +30,12 @@ static void failure_means(const char *verdict)
 static void need_reserve(const char *dir, int64_t more_bytes)
 {
 	AUTO(buf) text = BUF_INIT(200);
-	struct statvfs fs;
-	if (statvfs(dir, &fs) < 0)
-		fail("could not read the free space of %s: %m", dir);
-	int64_t reserve = (int64_t)(fs.f_blocks * fs.f_frsize) / RESERVE_SHARE;
-	int64_t free_bytes = (int64_t)(fs.f_bavail * fs.f_frsize);
-	reserve = reserve < RESERVE_MAX ? reserve : RESERVE_MAX;
-	if (free_bytes >= reserve + more_bytes)
+	struct room room = scratch_room(dir);
+	if (room.free_bytes >= room.reserve_bytes + more_bytes)
 		return;
-	text_of_bytes(free_bytes, &text);
+	text_of_bytes(room.free_bytes, &text);
 	buf_adds(&text, " are free, and ");
-	text_of_bytes(reserve, &text);
+	text_of_bytes(room.reserve_bytes, &text);
 	fail("there is no room for a second copy of the data in %s: %s must stay free for "
 	     "PostgreSQL",
 		dir, buf_str(&text));
@@ -67,16 +54,12 @@ static void watch_room(void)
 	failure_means(VERIFY_FAILED);
 }
 
-/* Unlike a restore, this never renames the data directory, which may therefore be a mount point.
- * Nobody watches an automatic run, so it leaves more space to the server beside it. */
+/* Nobody watches an automatic run, so it leaves more space to the server beside it. */
 static void need_room(struct job *j, const struct backup *b)
 {
 	struct path parent = j->work;
 	strrchr(parent.s, '/')[1] = '\0';
-	if (access(files_exist(j->work.s) ? j->work.s : parent.s, W_OK) < 0)
-		fail("could not create a scratch directory in %s: %m", j->work.s);
-	if (data_major(j->work.s) != 0)
-		fail("%s is a data directory: give it another name", j->work.s);
+	scratch_check_place(j);
 	plan_check_room(&run.repo, b);
 	if (run.automatic) {
 		run.volumes = copies_links(j->data.s);
@@ -91,16 +74,6 @@ static void need_room(struct job *j, const struct backup *b)
 }
 
 /* ---- beside the member's own server ---- */
-
-/* If memory or disk time is short, the member's own server must get it. Both are only hints. */
-static void lower_priority(void)
-{
-	enum { WHO_PROCESS = 1, LOWEST_BEST_EFFORT = 2 << 13 | 7 };
-	AUTO_FD fd = open("/proc/self/oom_score_adj", O_WRONLY | O_CLOEXEC);
-	if (fd >= 0)
-		dprintf(fd, "1000");
-	syscall(SYS_ioprio_set, WHO_PROCESS, 0, LOWEST_BEST_EFFORT);
-}
 
 /* The replay of CREATE TABLESPACE writes into the live location. plan_check_tablespaces() knows
  * only those that this member has replayed, so the copy must not overtake the member. */
@@ -238,7 +211,7 @@ void step_verify(struct job *j)
 void step_autoverify(struct job *j)
 {
 	run.automatic = true;
-	lower_priority();
+	scratch_lower_priority();
 	step_verify(j);
 }
 

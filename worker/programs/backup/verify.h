@@ -11,6 +11,13 @@ void step_autoverify(struct job *j);
 void verify_conclude(struct job *j);
 
 /* verify_scratch.c */
+struct room {
+	int64_t free_bytes;
+	int64_t reserve_bytes; /* that must stay free for the member's server */
+};
+struct room scratch_room(const char *dir); /* of its volume */
+void scratch_check_place(const struct job *j);
+void scratch_lower_priority(void);
 struct path scratch_dir(const struct job *j);
 void scratch_remove(const struct job *j);
 /* Locks the scratch directory, and returns in a child process. The parent removes the copy if the

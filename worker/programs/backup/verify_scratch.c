@@ -3,8 +3,12 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <signal.h>
+#include <stdio.h>
+#include <string.h>
 #include <sys/file.h>
 #include <sys/prctl.h>
+#include <sys/statvfs.h>
+#include <sys/syscall.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -13,6 +17,41 @@
 #define COPY_LOCK "vfy" /* also the directory of the socket, whose path must be short */
 /* Taken before COPY_LOCK by those that give way, so that other steps wait only for them. */
 #define AUTOMATIC_LOCK "autoverify"
+/* The space below which the agent warns of a full WAL volume. */
+#define RESERVE_SHARE 10
+#define RESERVE_MAX   (INT64_C(2) << 30)
+
+struct room scratch_room(const char *dir)
+{
+	struct statvfs fs;
+	if (statvfs(dir, &fs) < 0)
+		fail("could not read the free space of %s: %m", dir);
+	int64_t share = (int64_t)(fs.f_blocks * fs.f_frsize) / RESERVE_SHARE;
+	return (struct room){ .free_bytes = (int64_t)(fs.f_bavail * fs.f_frsize),
+		.reserve_bytes = share < RESERVE_MAX ? share : RESERVE_MAX };
+}
+
+/* Unlike a restore, a scratch copy never takes the place of the data directory, which may therefore
+ * be a mount point. */
+void scratch_check_place(const struct job *j)
+{
+	struct path parent = j->work;
+	strrchr(parent.s, '/')[1] = '\0';
+	if (access(files_exist(j->work.s) ? j->work.s : parent.s, W_OK) < 0)
+		fail("could not create a scratch directory in %s: %m", j->work.s);
+	if (data_major(j->work.s) != 0)
+		fail("%s is a data directory: give it another name", j->work.s);
+}
+
+/* If memory or disk time is short, the member's own server must get it. Both are only hints. */
+void scratch_lower_priority(void)
+{
+	enum { WHO_PROCESS = 1, LOWEST_BEST_EFFORT = 2 << 13 | 7 };
+	AUTO_FD fd = open("/proc/self/oom_score_adj", O_WRONLY | O_CLOEXEC);
+	if (fd >= 0)
+		dprintf(fd, "1000");
+	syscall(SYS_ioprio_set, WHO_PROCESS, 0, LOWEST_BEST_EFFORT);
+}
 
 struct path scratch_dir(const struct job *j)
 {

@@ -15,6 +15,7 @@
 #include "worker/server/operations.h"
 #include "worker/server/upkeep.h"
 #include "worker/server/backup/leader_history.h"
+#include "worker/server/backup/temporary_copy.h"
 #include "worker/server/backup/verification.h"
 
 #define READ_EVERY_MS	 600000
@@ -28,8 +29,10 @@ struct backup *backup_new(struct server *srv)
 	if (b != NULL) {
 		b->restore = restore_work_new(srv);
 		b->verification = verification_new(srv);
+		b->temporary_copy = temporary_copy_new(srv);
 	}
-	if (b == NULL || b->restore == NULL || b->verification == NULL) {
+	if (b == NULL || b->restore == NULL || b->verification == NULL ||
+		b->temporary_copy == NULL) {
 		free(b);
 		return NULL;
 	}

@@ -74,7 +74,8 @@ struct backup {
 	json_t *taken; /* result of a finished backup, kept while old backups are deleted; owned */
 	struct retention expiring; /* the retention by which they are deleted */
 	char expiry_error[BACKUP_TEXT_BYTES];
-	struct verification *verification; /* verification.h */
+	struct verification *verification;     /* verification.h */
+	struct temporary_copy *temporary_copy; /* temporary_copy.h */
 	/* backup_repository.c */
 	struct {
 		/* The version of /repository that still describes the old repository after

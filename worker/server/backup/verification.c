@@ -11,6 +11,7 @@
 #include "common/core/utf8.h"
 #include "common/ext/json.h"
 #include "common/model/verification.h"
+#include "worker/server/backup/temporary_copy.h"
 #include "worker/server/cluster_ops/pg_upgrade.h"
 #include "worker/server/operations.h"
 
@@ -291,7 +292,7 @@ static enum verify_offer offer_of(const struct verification *v)
 	if (srv->backup->verify.job != 0 || (v->job != 0 && v->job_kind == VERIFY_JOB_RUN))
 		return OFFER_RUNNING;
 	if (srv->backup->set.verify_interval_s == 0 || v->record.failed || lacks_backup ||
-		pgu_keeps(srv->store->c, srv->pg.name) ||
+		pgu_keeps(srv->store->c, srv->pg.name) || temporary_copy_exists(v->srv) ||
 		(waits && v->last.verdict == RUN_POSTPONED))
 		return OFFER_NONE;
 	return waits ? OFFER_RETRIES_LATER : OFFER_AVAILABLE;

@@ -20,6 +20,8 @@ PROBES: dict[str, tuple[str | None, str | None, dict]] = {
     "pgregentctl backup now, and scheduled backups": ("backup now", "POST /pgregent/backup", {"action": "now"}),
     "pgregentctl restore --to, and --undo of a completed restore": (
         "restore --to 0/1 --force", "POST /pgregent/restore", {"action": "start", "target": "undo"}),
+    "pgregentctl restore --copy": (
+        "restore --to 0/1 --copy --member {member}", "POST /pgregent/restore", {"action": "copy", "target": "latest"}),
     "the confirmation of a restore": (None, "POST /pgregent/restore", {"action": "switch", "id": 1}),
     "pgregentctl restore --finish": ("restore --finish --force", "POST /pgregent/restore", {"action": "finish"}),
     "pgregentctl pg-upgrade --to": ("pg-upgrade --to 99 --keep none --force", "POST /pgregent/pg-upgrade", {"action": "start", "to": 99, "keep": ""}),
