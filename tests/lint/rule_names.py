@@ -15,7 +15,7 @@ LABEL = re.compile(r"\b(?:[A-Z]{1,2}\d{1,3}[a-z]?|[A-Z]-[A-Z]|I-[ab])\b")
 RULE = re.compile(r"\brule=([A-Z0-9][\w.-]*\w|[A-Z])")
 # Papers that are not in the project: a name and a number of theirs, or the name alone.
 PAPER = re.compile(r"\b(?:ha|dcs|ctl|rest|rest-api|api|config|configuration|clients|style|section) \d+(?:\.\d+)*\b(?! ?[a-z]*bytes)"
-                   r"|\bDESIGN\b|\bGOALS\b|\bstyle: |\b\bthe contract's|\bof the contract\b|(?<!ake )(?<!akes )\bthe reference\b"
+                   r"|\bDESIGN\b|\bGOALS\b|\bstyle: |(?<!docs/)\breference/|\bthe contract's|\bof the contract\b|(?<!ake )(?<!akes )\bthe reference\b"
                    r"|\b\d\.\d+ R\b")
 NUMBER = re.compile(r"\((\d{1,2}\.\d{1,2})(?:, \d{1,2}\.\d{1,2})*\)")
 MARKDOWN = re.compile(r"\b([\w/.-]+\.md)\b")
