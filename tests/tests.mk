@@ -136,6 +136,9 @@ integration: ## integration tests; K=name selects some (pytest -k)
 
 lint: ## clang-format, cppcheck, shellcheck, flake8
 	@tests/lint/lint.sh
+compile-commands: ## compile_commands.json, for clangd and other editors' tools
+	@tests/lint/compile_commands.py $(CC) $(CPPFLAGS) $(filter-out -MMD -MP,$(CFLAGS)) >compile_commands.json
+.PHONY: compile-commands
 # Pages of the manual that are printed from the code.
 PAGES := $(patsubst tests/docs/%.c,$(B)/tests/docs/%,$(wildcard tests/docs/*_page.c))
 $(PAGES): %: %.o $(CONFIG_A) $(A_EXT)

@@ -3,6 +3,7 @@ the test passes, and its logs are shown and kept when it fails."""
 import glob
 import os
 import shutil
+import signal
 import sys
 import tempfile
 
@@ -19,6 +20,10 @@ NOISE = ("could not connect to the primary server", "Is the server running on th
 
 
 def pytest_configure(config):
+    # Under nohup, or in the background of a script, these are ignored. The programs under test would inherit that, but not a handler.
+    for number in (signal.SIGHUP, signal.SIGINT, signal.SIGQUIT):
+        if signal.getsignal(number) == signal.SIG_IGN:
+            signal.signal(number, lambda *_: None)
     config.addinivalue_line("markers", "root: needs root (PID namespaces, capabilities); run apart by tests/run/integration.sh")
     if os.environ.get("PGREGENT_ETCD_BIN"):
         os.environ["PATH"] = os.environ["PGREGENT_ETCD_BIN"] + ":" + os.environ["PATH"]

@@ -92,10 +92,8 @@ full)
 nightly)
 	GUARD_SEARCH_DEPTH=11 UNIT_TIMEOUT=3600 tests_of_a_release 4500 integration-debs-full
 	step "integration tests" tests/run/integration.sh
-	for target in model integration-versions integration-stores-all "sim-nightly N=100000" sim-mutations guard-mutations guard-bound \
-		"fuzz SECONDS=120" chaos chaos-faults chaos-network life-regressions "life LIVES=10" \
-		"life LIVES=3 FAST=3s VIP=1" "life LIVES=3 SITES=2" "life LIVES=3 SITES=2 FAST=3s VIP=1" \
-		chaos-commits vm-test deb-module docker-test deb-test rpm-test el9-test observe-test; do
+	mapfile -t targets < <(grep -v '^#' tests/run/nightly.txt)
+	for target in "${targets[@]}"; do
 		# shellcheck disable=SC2086
 		step "$target" "${make[@]}" $target
 	done
