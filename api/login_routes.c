@@ -41,6 +41,12 @@ void login_follow_settings(struct api *a)
 
 /* ---- for pgregentctl ---- */
 
+static json_t *url_at(const struct api *a, const char *host)
+{
+	return json_sprintf(strchr(host, ':') != NULL ? "%s://[%s]:%u/ui" : "%s://%s:%u/ui",
+		a->ports.tcp->tls ? "https" : "http", host, a->ports.port);
+}
+
 static json_t *page_url(const struct api *a)
 {
 	const char *scheme = a->ports.tcp->tls ? "https" : "http", *host = a->ports.host;
@@ -49,16 +55,16 @@ static json_t *page_url(const struct api *a)
 		return json_sprintf("%s://%s/ui", scheme, address);
 	if (str_in_list(host, "0.0.0.0|::", '|') || host[0] == '\0')
 		host = "127.0.0.1";
-	return json_sprintf(strchr(host, ':') != NULL ? "%s://[%s]:%u/ui" : "%s://%s:%u/ui", scheme,
-		host, a->ports.port);
+	return url_at(a, host);
 }
 
 static json_t *describe_page(const struct api *a)
 {
 	const struct api_settings *s = &a->settings;
-	return json_pack("{s:s,s:o,s:s?,s:b,s:b}", "name", s->name, "url", page_url(a),
-		"fingerprint", a->ports.fingerprint[0] != '\0' ? a->ports.fingerprint : NULL,
-		"allowlist", s->allowlist_given || s->include_members, "certificate_required",
+	return json_pack("{s:s,s:o,s:o?,s:s?,s:b,s:b}", "name", s->name, "url", page_url(a),
+		"vip_url", a->ports.vip != NULL ? url_at(a, s->vip_address) : NULL, "fingerprint",
+		a->ports.fingerprint[0] != '\0' ? a->ports.fingerprint : NULL, "allowlist",
+		s->allowlist_given || s->include_members, "certificate_required",
 		s->tls && s->verify_client == VERIFY_REQUIRED);
 }
 

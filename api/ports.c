@@ -66,7 +66,9 @@ static void tune(int fd)
 			sizeof(options[i].value));
 }
 
-static int open_socket(int family, const struct sockaddr *sa, socklen_t len, int backlog)
+/* With `absent`, the address need not be on this machine yet. */
+static int open_socket(
+	int family, const struct sockaddr *sa, socklen_t len, int backlog, bool absent)
 {
 	int on = 1, off = 0;
 	int fd = socket(family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
@@ -74,6 +76,8 @@ static int open_socket(int family, const struct sockaddr *sa, socklen_t len, int
 		return -1;
 	(void)setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof(on));
 	tune(fd);
+	if (absent)
+		(void)setsockopt(fd, IPPROTO_IP, IP_FREEBIND, &on, sizeof(on));
 	if (family == AF_INET6)
 		(void)setsockopt(fd, IPPROTO_IPV6, IPV6_V6ONLY, &off, sizeof(off));
 	if (bind(fd, sa, len) < 0 || listen(fd, backlog) < 0) {
@@ -86,7 +90,7 @@ static int open_socket(int family, const struct sockaddr *sa, socklen_t len, int
 }
 
 /* host: numeric, or "" for all addresses: dual stack where there is IPv6, else IPv4. */
-static int open_port(const char *host, uint16_t port, int backlog)
+static int open_port(const char *host, uint16_t port, int backlog, bool absent)
 {
 	struct sockaddr_in6 six = { .sin6_family = AF_INET6, .sin6_port = htons(port) };
 	struct sockaddr_in four = { .sin_family = AF_INET, .sin_port = htons(port) };
@@ -96,11 +100,12 @@ static int open_port(const char *host, uint16_t port, int backlog)
 			errno = EADDRNOTAVAIL;
 			return -1;
 		}
-		int fd = open_socket(AF_INET6, (struct sockaddr *)&six, sizeof(six), backlog);
+		int fd = open_socket(
+			AF_INET6, (struct sockaddr *)&six, sizeof(six), backlog, absent);
 		if (fd >= 0 || !all || errno == EADDRINUSE)
 			return fd;
 	}
-	return open_socket(AF_INET, (struct sockaddr *)&four, sizeof(four), backlog);
+	return open_socket(AF_INET, (struct sockaddr *)&four, sizeof(four), backlog, absent);
 }
 
 /* The socket for the new settings. The old one is used again when the address is the same. */
@@ -110,14 +115,14 @@ static int take_socket(struct ports *p, const char *host)
 	bool same_port = p->tcp != NULL && p->port == s->listen_port;
 	if (same_port && strcmp(p->host, host) == 0)
 		return dup(p->tcp->listen_fd);
-	int fd = open_port(host, s->listen_port, s->backlog);
+	int fd = open_port(host, s->listen_port, s->backlog, false);
 	if (fd >= 0 || errno != EADDRINUSE || !same_port)
 		return fd;
 	/* 0.0.0.0:8008 and 127.0.0.1:8008 exclude each other: here the old one must go first. */
 	int old = http_retire(&p->api->http, p->tcp);
 	p->tcp = NULL;
 	close(old);
-	fd = open_port(host, s->listen_port, s->backlog);
+	fd = open_port(host, s->listen_port, s->backlog, false);
 	return fd;
 }
 
@@ -166,6 +171,13 @@ static enum err_code start_tls(
 	return rc;
 }
 
+static enum err_code start_listener(
+	struct ports *p, int fd, struct listener **out, uint64_t *out_hash, struct err *err)
+{
+	return p->api->settings.tls ? start_tls(p, fd, out, out_hash, err)
+				    : http_start(&p->api->http, fd, false, NULL, out, err);
+}
+
 static enum err_code rebind(struct ports *p, const char *host, struct err *err)
 {
 	const struct api_settings *s = &p->api->settings;
@@ -180,10 +192,8 @@ static enum err_code rebind(struct ports *p, const char *host, struct err *err)
 	enum err_code rc = ERR_OK;
 	if (fd < 0)
 		rc = err_set(err, ERR_SYS, errno, "restapi.listen %s:%u", host, s->listen_port);
-	else if (s->tls)
-		rc = start_tls(p, fd, &started, &hash, err);
 	else
-		rc = http_start(&p->api->http, fd, false, NULL, &started, err);
+		rc = start_listener(p, fd, &started, &hash, err);
 	if (rc != ERR_OK) {
 		if (fd >= 0)
 			close(fd);
@@ -222,14 +232,37 @@ static void failed(struct ports *p, const char *text)
 	loop_timer_set(&p->api->loop, &p->retry, clock_boot_ms() + RETRY_MS, on_retry, p);
 }
 
+/* Every node listens there all the time, so the page is there as soon as the address arrives. The
+ * members do not need this listener, so its failure is only logged. */
+static void open_vip(struct ports *p)
+{
+	const struct api_settings *s = &p->api->settings;
+	struct err err = ERR_INIT;
+	uint64_t hash;
+	if (s->vip_address == NULL || p->host[0] == '\0' || str_in_list(p->host, "0.0.0.0|::", '|'))
+		return;
+	int fd = open_port(s->vip_address, s->listen_port, s->backlog, true);
+	if (fd < 0)
+		(void)err_set(&err, ERR_SYS, errno, "%s:%u", s->vip_address, s->listen_port);
+	else if (start_listener(p, fd, &p->vip, &hash, &err) != ERR_OK)
+		close(fd);
+	if (p->vip == NULL)
+		log_warning("could not serve the web page at the virtual IP: %s", err.text);
+}
+
 static void apply_host(struct ports *p, const char *host)
 {
 	struct err err = ERR_INIT;
 	const struct api_settings *s = &p->api->settings;
+	/* A socket for all addresses cannot be bound while this one exists. */
+	if (p->vip != NULL)
+		close(http_retire(&p->api->http, p->vip));
+	p->vip = NULL;
 	if (rebind(p, host, &err) != ERR_OK) {
 		failed(p, err.text);
 		return;
 	}
+	open_vip(p);
 	p->complained = false;
 	log_info("listening host=%s port=%u tls=%s", host[0] != '\0' ? host : "*", s->listen_port,
 		s->tls ? "on" : "off");

@@ -1,5 +1,6 @@
-/* The listening sockets: TCP or TLS by the settings, and the local Unix socket. New ones are bound
- * before old ones are closed, so that a failed change leaves what was. Api process. */
+/* The listening sockets: TCP or TLS by the settings, the same at the virtual IP, and the local Unix
+ * socket. New ones are bound before old ones are closed, so that a failed change leaves what was.
+ * Api process. */
 #pragma once
 #include <stdbool.h>
 #include <stdint.h>
@@ -14,7 +15,8 @@ struct api;
 struct ports {
 	struct api *api;
 	struct listener *tcp, *local;
-	char host[64]; /* numeric, that tcp is bound to; "" = all */
+	struct listener *vip; /* NULL without a virtual IP, and while tcp has all addresses */
+	char host[64];	      /* numeric, that tcp is bound to; "" = all */
 	uint16_t port;
 	uint64_t files_hash;
 	char fingerprint[TLS_FINGERPRINT_TEXT]; /* of the certificate that tcp serves; "" = none */

@@ -221,6 +221,9 @@ void serve_request(struct request *r)
 	switch (hidden ? ROUTE_UNSUPPORTED : r->route->kind) {
 	case ROUTE_LIVENESS: serve_liveness(r); break;
 	case ROUTE_HEALTH:
+		if (!static_file_redirect_browser(r))
+			serve_health(r);
+		break;
 	case ROUTE_READINESS: serve_health(r); break;
 	case ROUTE_PATRONI:
 	case ROUTE_METRICS: facts_want(r); break;

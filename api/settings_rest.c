@@ -280,6 +280,9 @@ enum err_code settings_read(struct api_settings *out, const char *text, size_t l
 		read_headers(s, "https_extra_headers", s->https_headers, &s->https_header_count);
 		read_tokens(s);
 		read_ui(s);
+		/* A configuration by hand may listen on a private address on purpose. */
+		if (s->ui && json_is_true(json_object_get(s->raw, "managed")))
+			s->vip_address = json_path_text(s->raw, "vip_address");
 	}
 	if (rc == ERR_OK) {
 		settings_free(out);
@@ -300,7 +303,8 @@ void settings_free(struct api_settings *s)
 bool settings_same_listener(const struct api_settings *a, const struct api_settings *b)
 {
 	return strcmp(a->listen_host, b->listen_host) == 0 && a->listen_port == b->listen_port &&
-	       str_eq(a->certfile, b->certfile) && str_eq(a->keyfile, b->keyfile) &&
-	       str_eq(a->keyfile_password, b->keyfile_password) && str_eq(a->cafile, b->cafile) &&
-	       str_eq(a->ciphers, b->ciphers) && a->verify_client == b->verify_client;
+	       str_eq(a->vip_address, b->vip_address) && str_eq(a->certfile, b->certfile) &&
+	       str_eq(a->keyfile, b->keyfile) && str_eq(a->keyfile_password, b->keyfile_password) &&
+	       str_eq(a->cafile, b->cafile) && str_eq(a->ciphers, b->ciphers) &&
+	       a->verify_client == b->verify_client;
 }

@@ -31,6 +31,7 @@ struct api_settings {
 	char scope[LIMIT_NAME], name[LIMIT_NAME], version[32], patroni_version[32];
 	char listen_host[256]; /* "" = all addresses */
 	uint16_t listen_port;
+	const char *vip_address; /* where the web page is served too; borrowed; NULL = nowhere */
 	int backlog;
 	bool tls;
 	const char *certfile, *keyfile, *keyfile_password, *cafile, *ciphers; /* NULL = none */

@@ -13,6 +13,9 @@ EMBED(file_main, "api/ui/main.js");
 EMBED(file_dom, "api/ui/dom.js");
 EMBED(file_panels, "api/ui/panels.js");
 EMBED(file_details, "api/ui/details.js");
+EMBED(file_connect, "api/ui/connect.js");
+EMBED(file_backups, "api/ui/backups.js");
+EMBED(file_copy, "api/ui/copy.js");
 EMBED(file_charts, "api/ui/charts.js");
 EMBED(file_actions, "api/ui/actions.js");
 EMBED(file_login, "api/ui/login.js");
@@ -36,6 +39,9 @@ static const struct static_file {
 	{ "/pgregent/ui/dom.js", SCRIPT, file_dom, file_dom_end },
 	{ "/pgregent/ui/panels.js", SCRIPT, file_panels, file_panels_end },
 	{ "/pgregent/ui/details.js", SCRIPT, file_details, file_details_end },
+	{ "/pgregent/ui/connect.js", SCRIPT, file_connect, file_connect_end },
+	{ "/pgregent/ui/backups.js", SCRIPT, file_backups, file_backups_end },
+	{ "/pgregent/ui/copy.js", SCRIPT, file_copy, file_copy_end },
 	{ "/pgregent/ui/charts.js", SCRIPT, file_charts, file_charts_end },
 	{ "/pgregent/ui/actions.js", SCRIPT, file_actions, file_actions_end },
 	{ "/pgregent/ui/login.js", SCRIPT, file_login, file_login_end },
@@ -54,6 +60,17 @@ static void serve_file(struct request *r, const struct static_file *f)
 	reply_header(r, "X-Frame-Options", "DENY");
 	reply_header(r, "Referrer-Policy", "same-origin");
 	reply_header(r, "Cache-Control", "no-cache"); /* an upgrade replaces the files */
+}
+
+/* Only browsers send this header. At a node's own address, / stays Patroni's health check. */
+bool static_file_redirect_browser(struct request *r)
+{
+	const char *mode = MHD_lookup_connection_value(r->mhd, MHD_HEADER_KIND, "Sec-Fetch-Mode");
+	if (r->listener != r->api->ports.vip || !str_eq(r->path, "/") || !str_eq(mode, "navigate"))
+		return false;
+	reply_line(r, 302);
+	reply_header(r, "Location", "ui");
+	return true;
 }
 
 bool static_file_serve(struct request *r)

@@ -5,3 +5,6 @@
 
 /* False: the path has no file, or restapi.ui turns it off; the request is still unanswered. */
 bool static_file_serve(struct request *r);
+/* Leads a browser that opens / at the virtual IP to the page. Returns false for any other request.
+ */
+bool static_file_redirect_browser(struct request *r);

@@ -10,7 +10,8 @@ const COMMANDS = {
   switchover: (s, candidate) => ({
     title: `Switch over from ${s.leader}?`, verb: 'Switch over', method: 'POST', path: 'switchover', body: {leader: s.leader, candidate},
     effect: `PostgreSQL on ${s.leader} shuts down, which closes all its connections. ${candidate} becomes the leader, and ${s.leader} ` +
-      'returns as a replica. Writes fail until the new leader is ready.'}),
+      'returns as a replica. ' + (s.members.some(m => m.pooler?.write)
+      ? 'Clients of the pooler wait for the new leader, and other writes fail until it is ready.' : 'Writes fail until the new leader is ready.')}),
   pause: s => ({
     title: `Pause ${s.scope}?`, verb: 'Pause', method: 'PATCH', path: 'config', body: {pause: true}, done: 'Maintenance mode is on.',
     effect: 'The whole cluster enters maintenance mode. PostgreSQL keeps running, but there is no automatic failover, and a ' +

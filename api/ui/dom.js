@@ -36,6 +36,12 @@ export function show(parent, ...children) {
   while (parent.childNodes.length > wanted.length) parent.lastChild.remove();
 }
 
+// Takes pairs of a title and one or more lines, and leaves out those without a line. Returns null if none is left.
+export function facts(pairs) {
+  const rows = pairs.map(([title, lines]) => [title, [lines].flat().filter(Boolean)]).filter(([, lines]) => lines.length > 0);
+  return rows.length === 0 ? null : el('dl', {class: 'facts'}, rows.flatMap(([title, lines]) => [el('dt', {}, title), ...lines.map(line => el('dd', {}, line))]));
+}
+
 export function bytes(n) {
   if (!Number.isFinite(n)) return '–';
   const units = ['bytes', 'kB', 'MB', 'GB', 'TB'];

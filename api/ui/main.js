@@ -2,6 +2,8 @@
 import {$, show, clock} from './dom.js';
 import {showPanels, showEvents} from './panels.js';
 import {showDetails} from './details.js';
+import {showConnect} from './connect.js';
+import {showBackups} from './backups.js';
 import {recordLag, showLag, showTopology} from './charts.js';
 import {setStatus} from './actions.js';
 import {loginHeaders, refreshAccess, setMember, startLogin} from './login.js';
@@ -45,6 +47,8 @@ function onStatus(next) {
   setMember(status.observer);
   recordLag(status);
   showPanels(status);
+  showConnect(status);
+  showBackups(status);
   showDetails(status);
   showCharts();
   showFreshness();

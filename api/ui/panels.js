@@ -16,7 +16,8 @@ function showHealth({health, settings, members, leader}) {
     answer('Accepts writes', health.writes),
     answer('Survives the loss of the leader', health.failover),
     answer('A failover could lose', health.data_loss),
-    answer('Nodes that may fail', health.may_fail));
+    answer('Nodes that may fail', health.may_fail),
+    health.other_site && answer('Other site', health.other_site));
   show($('cluster-actions'),
     settings.pause ? button('resume', 'Resume…') : button('pause', 'Pause…'),
     leader != null && members.length > 1 && button('switchover', 'Switch over…'));

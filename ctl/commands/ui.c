@@ -52,6 +52,9 @@ static void print_link(const json_t *page, int64_t duration_s)
 		print_duration(duration_s);
 		fputs(".\n", stderr);
 	}
+	if (json_path_str(page, "vip_url") != NULL)
+		fprintf(stderr, "For a bookmark, use the virtual IP: %s\n",
+			json_path_str(page, "vip_url"));
 	if (json_is_true(json_object_get(page, "certificate_required")))
 		fputs("The browser needs a client certificate, because restapi.verify_client is "
 		      "required.\n",

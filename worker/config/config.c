@@ -622,6 +622,7 @@ void config_send_api(struct config *cf)
 	json_object_set_new(o, "managed",
 		json_boolean(json_is_true(json_path(cf->local.tree, "raft.managed"))));
 	json_object_set(o, "managed_dir", json_path(cf->local.tree, "raft.data_dir"));
+	json_object_set(o, "vip_address", json_path(cf->local.tree, "vip.address"));
 	if (json_object_get(cf->local.tree, "log") != NULL)
 		json_object_set(o, "log", json_object_get(cf->local.tree, "log"));
 	AUTO_FREE char *text = json_compact(o);

@@ -184,6 +184,7 @@ static void add_postgres(const struct explain *ex, json_t *out)
 	json_object_set_new(out, "missing_standbys", json_integer(missing_standbys(f)));
 	json_object_set_new(out, "slots", slots_of(f));
 	json_object_set_new(out, "archive", archive_of(ex));
+	json_object_set_new(out, "backups", backup_report(srv));
 	json_object_set_new(out, "verification", verification_report(srv));
 	json_object_set_new(out, "disk", disk_of(&srv->disk.space));
 }

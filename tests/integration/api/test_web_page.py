@@ -37,7 +37,9 @@ def check_rendering(c, page):
     page.wait_text("#topology", "n0: leader")
     page.wait_text("#lag .legend", "n1")
     page.wait_text("#live", "Live")
-    page.wait_text("#details", "n0: n1 (physical, active) retains")
+    page.wait_text("#details [data-name=n0]", "n1 (physical, active) retains")
+    page.wait_text("#connect [data-name=direct]", "127.0.0.1:%d" % n0.pg)
+    page.wait_text("#backups", "off")
     assert page.js("return document.querySelector('#members a').href") == "http://127.0.0.1:%d/ui" % n0.rest
     assert page.js("return performance.getEntriesByType('resource').every(r => r.name.startsWith(location.origin))")
 

@@ -14,7 +14,8 @@
 
 #define FORMER_PRIMARY_S 3
 #define PUSH_MAX	 4096
-#define EXAMINED_MAX	 20    /* of the newest backups, for missing files */
+#define EXAMINED_MAX	 20 /* of the newest backups, for missing files */
+#define NEWEST_MAX	 5
 #define LISTED_MAX	 20000 /* as many as fit into a response of the REST API */
 
 /* A time is reached only if a later commit is in the archive. */
@@ -96,6 +97,28 @@ static void note_unknown_timelines(const struct repo *r)
 		gate_note_unknown(r->j, known + 1, highest);
 }
 
+static json_t *describe(const struct backup *b)
+{
+	return json_pack("{s:s,s:s?,s:I,s:I,s:I,s:I,s:I,s:b}", "label", b->label, "type",
+		json_path_str(b->json, "type"), "start", (json_int_t)b->start_s, "stop",
+		(json_int_t)b->stop_s, "timeline", (json_int_t)b->timeline, "bytes",
+		(json_int_t)b->bytes, "stored_bytes",
+		json_path_int(b->json, "info.repository.delta"), "damaged", b->damaged);
+}
+
+/* For the web page, newest first. */
+static json_t *newest_backups(const struct repo *r)
+{
+	json_t *newest = json_array();
+	json_int_t count = 0;
+	for (size_t i = repo_backup_count(r); i-- > 0;) {
+		struct backup b = repo_backup(r, i);
+		if (b.json != NULL && count++ < NEWEST_MAX)
+			json_array_append_new(newest, describe(&b));
+	}
+	return json_pack("{s:I,s:o}", "count", count, "newest", newest);
+}
+
 static void survey_primary(struct job *j)
 {
 	static struct lineage l; /* large */
@@ -121,6 +144,7 @@ static void survey_primary(struct job *j)
 	respond_with(j, "label", json_string(stanza_newest_label(&r).s));
 	if (last.damaged)
 		respond_with(j, "damaged", repo_damaged_files(&r, last.label));
+	respond_with(j, "backups", newest_backups(&r));
 	respond_with(j, "last", json_integer(last.stop_s));
 	respond_with(j, "last_start", json_integer(whole ? last.start_s : 0));
 }
@@ -140,15 +164,6 @@ void step_maintain(struct job *j)
 	if (json_path_str(j->request, "options.upstream") != NULL)
 		leader_note_demotion(&r);
 	respond_with(j, "last", json_integer(last_s));
-}
-
-static json_t *describe(const struct backup *b)
-{
-	return json_pack("{s:s,s:s?,s:I,s:I,s:I,s:I,s:I,s:b}", "label", b->label, "type",
-		json_path_str(b->json, "type"), "start", (json_int_t)b->start_s, "stop",
-		(json_int_t)b->stop_s, "timeline", (json_int_t)b->timeline, "bytes",
-		(json_int_t)b->bytes, "stored_bytes",
-		json_path_int(b->json, "info.repository.delta"), "damaged", b->damaged);
 }
 
 void step_backup(struct job *j)

@@ -101,6 +101,8 @@ static void on_read(struct host *h, const struct host_reply *r, void *arg)
 		return;
 	utf8_copy(b->seen.label, sizeof(b->seen.label), json_path_or_empty(doc, "label"));
 	b->seen.known = true;
+	json_decref(b->seen.backups);
+	b->seen.backups = json_incref(json_object_get(doc, "backups"));
 	b->seen.last_s = json_path_int(doc, "last");
 	b->seen.last_start_s = json_path_int(doc, "last_start");
 	copy_text(b->seen.damaged, doc, "damaged");
@@ -418,6 +420,16 @@ void backup_follow(struct server *srv)
 }
 
 /* Adds the backup status to `out`. for_key selects the short form for the member key in the DCS. */
+json_t *backup_report(const struct server *srv)
+{
+	const struct backup *b = srv->backup;
+	if (!backup_configured(srv) || !backup_is_primary(srv) || !json_is_object(b->seen.backups))
+		return json_null();
+	json_t *report = json_copy(b->seen.backups);
+	json_object_set_new(report, "running", json_boolean(b->backup.job != 0));
+	return report;
+}
+
 void backup_describe(const struct server *srv, bool for_key, json_t *out)
 {
 	const struct backup *b = srv->backup;

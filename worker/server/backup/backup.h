@@ -58,6 +58,7 @@ struct backup {
 		 * when the read starts. */
 		int64_t leader_last_s;
 		int64_t last_s, last_start_s;
+		json_t *backups;   /* their number and the newest ones, on a primary; owned */
 		bool lacks_backup; /* this replica does not find the leader's last backup */
 		char error[BACKUP_TEXT_BYTES], rival[BACKUP_TEXT_BYTES];
 		/* What is missing from the repository, compared with the DCS key /repository. */
@@ -174,7 +175,8 @@ void backup_run_begin(struct backup_run *run, uint64_t job);
 void backup_suspend_expiry(struct server *srv, const char *why);
 /* Brings the next read of the repository forward. Called while WAL archiving fails. */
 void backup_read_soon(struct server *srv);
-void backup_read_now(struct server *srv); /* after a command has changed the archive */
+void backup_read_now(struct server *srv);	 /* after a command has changed the archive */
+json_t *backup_report(const struct server *srv); /* the field "backups" of a member's report */
 void backup_describe(const struct server *srv, bool for_key, json_t *out);
 
 /* cluster_ops/restore.c */
