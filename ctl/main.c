@@ -97,6 +97,8 @@ static const struct opt edit_opts[] = { GROUP, FORCE,
 	{ 'q', "quiet", NULL, false, NULL, "Do not show changes" },
 	{ 's', "set", NULL, true, NULL, "Set specific configuration value" },
 	{ 'p', "pg", NULL, true, NULL, "Set specific PostgreSQL parameter value" },
+	{ 0, "add-hba", NULL, true, NULL, "Add this rule to pg_hba, before your other rules" },
+	{ 0, "remove-hba", NULL, true, NULL, "Remove this rule from pg_hba" },
 	{ 0, "apply", NULL, true, NULL, "Apply configuration from file, - is stdin" },
 	{ 0, "replace", NULL, true, NULL, "Replace configuration by file, - is stdin" }, HELP,
 	END };

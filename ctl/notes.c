@@ -12,6 +12,7 @@ static const struct {
 		"  -p max_connections=150    set a PostgreSQL parameter\n"
 		"  -s ttl=30                 set a cluster setting\n"
 		"  -s synchronous_mode=on    the value null removes a setting\n"
+		"  --add-hba 'hostssl shop shop 10.0.0.0/24 scram-sha-256'\n"
 		"Members apply a change at once. `list` marks the members that need a restart;\n"
 		"`restart --pending` restarts them. A member's own file takes "
 		"precedence." },

@@ -413,7 +413,7 @@ const struct schema_row schema_rows[] = {
 	OPT("postgresql.bin_dir", ANY, .check = check_bin_dir, ABOUT(AGENT, "PostgreSQL's programs", .values = "directory", .by_default = "`PATH`")),
 	OPT("postgresql.parameters", SECTION, .open = true, .pg = SCHEMA_PG_PARAMETERS, ABOUT(RELOAD, "PostgreSQL's settings, by name. What needs a restart waits for one", .values = "map")),
 	OPT("postgresql.parameters.unix_socket_directories", TEXT, .pg = SCHEMA_PG_VALUE, ABOUT(RESTART, "the agent uses the first one, see `use_unix_socket`")),
-	OPT("postgresql.pg_hba", TEXTS, .pg = SCHEMA_PG_HBA, ABOUT(RELOAD, "the whole file", .values = "lines of pg_hba.conf")),
+	OPT("postgresql.pg_hba", TEXTS, .pg = SCHEMA_PG_HBA, ABOUT(RELOAD, "the whole file; in a cluster of `init` the agent adds the rules that the nodes need", .values = "lines of pg_hba.conf")),
 	OPT("postgresql.pg_ident", TEXTS, .pg = SCHEMA_PG_IDENT, ABOUT(RELOAD, "the whole file", .values = "lines of pg_ident.conf")),
 	OPT("postgresql.pg_ctl_timeout", NUMBER, ABOUT(NEXT, "seconds that a start or a stop may take", .by_default = DEFAULT_AS_TEXT(DEFAULT_PG_CTL_TIMEOUT_S))),
 	OPT("postgresql.use_pg_rewind", BOOL, ABOUT(NEXT, "a member on a diverged timeline is rewound; needs data checksums or `wal_log_hints`")),

@@ -5,6 +5,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "common/config/access/hba_change.h"
 #include "common/config/validate/change.h"
 #include "common/config/validate/validate.h"
 #include "common/core/str.h"
@@ -12,6 +13,7 @@
 #include "common/ext/yaml.h"
 #include "common/status/intent.h"
 #include "ctl/ctl.h"
+#include "ctl/explain/gather.h"
 #include "ctl/explain/text.h"
 #include "ctl/terminal/external.h"
 #include "ctl/terminal/diff.h"
@@ -138,10 +140,27 @@ static void patch_by_file(json_t *config, const char *path)
 	json_decref(patch);
 }
 
+/* Each added rule goes to the front, so the last one is added first. */
+static void change_rules(const struct args *a, json_t *config)
+{
+	struct err err = ERR_INIT;
+	for (unsigned i = 0; i < a->given_count; i++) {
+		if (str_eq(a->given[i].opt->name, "remove-hba") &&
+			hba_change_remove(config, a->given[i].value, &err) != ERR_OK)
+			(void)fprintf(stderr, "Warning: %s\n", err.text);
+	}
+	for (unsigned i = a->given_count; i-- > 0;) {
+		if (str_eq(a->given[i].opt->name, "add-hba") &&
+			hba_change_add(config, a->given[i].value, &err) != ERR_OK)
+			fail("Invalid value for '--add-hba': %s", err.text);
+	}
+}
+
 static json_t *changed(const struct args *a, const struct view *v, const char *text)
 {
 	const char *replace = args_value(a, "replace"), *apply = args_value(a, "apply");
-	bool set = args_has(a, "set") || args_has(a, "pg");
+	bool set = args_has(a, "set") || args_has(a, "pg") || args_has(a, "add-hba") ||
+		   args_has(a, "remove-hba");
 	if (replace == NULL && apply == NULL && !set)
 		return edit(v->scope, text);
 	json_t *config = replace != NULL ? json_object() : json_deep_copy(v->config);
@@ -153,6 +172,7 @@ static json_t *changed(const struct args *a, const struct view *v, const char *t
 		for (unsigned i = 0; i < a->given_count; i++)
 			if (strcmp(a->given[i].opt->name, pg ? "pg" : "set") == 0)
 				set_one(config, a->given[i].value, pg == 1);
+	change_rules(a, config);
 	return config;
 }
 
@@ -282,6 +302,39 @@ static void warn(const json_t *before, const json_t *after)
 	print_warnings(&lines);
 }
 
+/* The agent of this node may be of a release that checks nothing, so the check is made here too. */
+static void check_rules(struct ctl *c, const struct view *v, const json_t *after, struct buf *out)
+{
+	AUTO(buf) old = BUF_INIT(LIMIT_CONFIG_FILE);
+	AUTO(buf) silent = BUF_INIT(LIMIT_CONFIG_FILE);
+	struct err err = ERR_INIT;
+	size_t index;
+	json_t *m;
+	if (!hba_change_touches(v->config, after))
+		return;
+	json_auto_t *tree = c->store ? json_incref(c->tree) : agent_configuration(c);
+	hba_change_warn(tree, v->config, after, json_object_get(v->doc, "members"), out);
+	/* The members are asked only if their release matters. */
+	if (hba_change_check(tree, v->config, after, "any", &err) == ERR_OK)
+		return;
+	json_auto_t *status = gather_status(c, v->scope);
+	json_array_foreach(json_object_get(status, "members"), index, m)
+	{
+		const char *release = json_path_text(m, "version");
+		struct buf *names = release == NULL ? &silent : &old;
+		if (release == NULL || strverscmp(release, HBA_COMPLETED_SINCE) < 0)
+			buf_addf(names, "%s%s", names->len > 0 ? ", " : "", member_str(m, "name"));
+	}
+	if (hba_change_check(tree, v->config, after, buf_str(&old), &err) != ERR_OK)
+		fail("Config modification refused: %s", err.text);
+	if (silent.len > 0)
+		buf_addf(out,
+			"the release of %s is unknown. An agent before 0.4.0 does not add the "
+			"nodes' "
+			"rules to this list, and is locked out until it is upgraded\n",
+			buf_str(&silent));
+}
+
 void cmd_edit_config(struct ctl *c, const struct args *a)
 {
 	struct view v;
@@ -310,9 +363,12 @@ void cmd_edit_config(struct ctl *c, const struct args *a)
 		if (!quiet)
 			printf("Not changed\n");
 	} else {
+		AUTO(buf) lockouts = BUF_INIT(LIMIT_CONFIG_FILE);
+		check_rules(c, &v, config, &lockouts);
 		if (!quiet)
 			show_diff(buf_str(&before), buf_str(&after));
 		warn(v.config, config);
+		print_warnings(&lockouts);
 		operations_ask(&v, command_of_config(v.config, config), NULL);
 		if (from_stdin && !force)
 			printf("Use --force option to apply changes\n");

@@ -11,6 +11,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "common/config/access/node_rules.h"
 #include "common/config/container/container.h"
 #include "common/config/load/dynamic.h"
 #include "common/config/sections/logging.h"
@@ -272,6 +273,7 @@ static void apply(struct config *cf)
 	findings_fallback(cf->local.written, cf->dynamic, pg, cf->fallback, sizeof(cf->fallback));
 	warn_of_open_rest(cf);
 	backup_configure(cf->server, pg);
+	node_rules_add(cf->local.tree, pg);
 	pooler_amend_pg_hba(cf->local.tree, pg);
 	amend_in_container(cf, pg);
 	json_decref(cf->pg_section);

@@ -8,7 +8,7 @@
 
 #include "common/core/str.h"
 #include "worker/pooler/parts.h"
-#include "worker/postgres/config/hba.h"
+#include "common/config/access/hba.h"
 
 /* Roles of a group (+), files (@), patterns (/) and quoted names are PostgreSQL's alone. */
 static bool is_plain_list(const struct hba_field *f)

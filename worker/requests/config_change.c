@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/config/access/hba_change.h"
 #include "common/config/validate/change.h"
 #include "common/config/validate/validate.h"
 #include "common/core/ipc/api_contract.h"
@@ -118,6 +119,21 @@ static bool ends_state_without_leader(const struct config_write *c)
 	       (set->stopped_cluster && json_object_get(c->body, STOP_CLUSTER_KEY) != NULL);
 }
 
+static enum err_code check_values(
+	const struct config_write *c, const json_t *stored, const json_t *next, struct err *err)
+{
+	const struct cluster *now = c->rq->store->c;
+	AUTO(buf) old = BUF_INIT(LIMIT_MEMBERS * (LIMIT_NAME + 2));
+	for (unsigned i = 0; i < now->member_count; i++) {
+		json_auto_t *key = json_read_str(now->members[i].json);
+		if (strverscmp(json_path_or_empty(key, "pgregent"), HBA_COMPLETED_SINCE) < 0)
+			buf_addf(&old, "%s%s", old.len > 0 ? ", " : "", now->members[i].name);
+	}
+	return change_check_values(stored, next, err) != ERR_OK
+		       ? err->code
+		       : hba_change_check(c->rq->g->tree, stored, next, buf_str(&old), err);
+}
+
 static void change(struct config_write *c)
 {
 	struct err err;
@@ -160,7 +176,7 @@ static void change(struct config_write *c)
 		done(c, err.code == ERR_LIMIT ? 413 : 502, API_PAGE, err.text);
 		return;
 	}
-	if (change_check_values(stored, next, &err) != ERR_OK) {
+	if (check_values(c, stored, next, &err) != ERR_OK) {
 		done(c, 400, API_PAGE, err.text);
 		return;
 	}

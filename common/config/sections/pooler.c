@@ -1,4 +1,5 @@
 /* See pooler.h. */
+#include "common/config/access/hba.h"
 #include "common/config/sections/pooler.h"
 
 #include <string.h>
@@ -183,19 +184,17 @@ void pooler_certificate_rule(const char *role, struct buf *out)
 
 void pooler_amend_pg_hba(const json_t *tree, json_t *postgresql)
 {
-	static const char *const lists[] = { "pg_hba", "pg_hba_primary", "pg_hba_replica",
-		"pg_hba_standby_leader" };
 	AUTO(buf) rule = BUF_INIT(LIMIT_PATH);
 	struct pooler_settings set;
 	struct err err = ERR_INIT;
 	if (pooler_settings_read(tree, &set, &err) == ERR_OK && set.by_certificate)
 		pooler_certificate_rule(set.user, &rule);
 	pooler_settings_done(&set);
-	for (unsigned i = 0; rule.len > 0 && i < ARRAY_LEN(lists); i++) {
-		json_t *rules = json_object_get(postgresql, lists[i]);
+	for (unsigned i = 0; rule.len > 0 && i < HBA_LISTS; i++) {
+		json_t *rules = json_object_get(postgresql, hba_lists[i]);
 		json_auto_t *amended = json_pack("[s]", buf_str(&rule));
 		if (json_array_size(rules) > 0 && json_array_extend(amended, rules) == 0)
-			json_object_set(postgresql, lists[i], amended);
+			json_object_set(postgresql, hba_lists[i], amended);
 	}
 }
 

@@ -51,6 +51,8 @@ def check_query(ctl):
     assert query(ctl, "-c", "SELECT 1", "-m", "n9").endswith("\tNo connection to member n9 is available\n")
     assert "| Field 1 " in query(ctl, "-c", "SELECT 1/0", "--format", "pretty")
     assert json.loads(query(ctl, "-c", "SELECT 1/0", "--format", "json")) == [{}]
+    assert ctl.ok("psql", "-m", "n1", "--", "-Atc", recovery) == "t\n"
+    assert "postgresql://shop:" in ctl.ok("create-app", "shop")
     for failing in (["-c", "SELECT 1/0"], ["-c", "SELECT 1", "-m", "n9"], ["-c", "SELECT 1", "-d", "missing"]):
         ctl.fails("query", "-U", "postgres", *failing)
     assert ctl.ok("query", "-U", "postgres", "-c", "CHECKPOINT").endswith("\tCHECKPOINT\n")

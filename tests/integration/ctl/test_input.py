@@ -100,6 +100,7 @@ def check_warnings(c, m):
     wait_until(lambda: json.loads(m.status("/config")[1]) == first, 30, "GET /config shows it")
     _, _, err = on_node(m, "edit-config", "-s", "postgresql.pg_hba=[host all all 10.0.0.0 md5]", "-s", "ttl=030", text="n\n")
     assert "Warning: ttl is 24, because" in err and "Warning: postgresql.pg_hba.0 " in err and "such as 10.0.0.0/32" in err
+    assert "Warning: postgresql.pg_hba does not admit the replication role" in err
 
 
 def check_many_members(c, m):

@@ -65,6 +65,8 @@ def check_leave_and_return(first, second):
     first.sql(f"ALTER ROLE postgres PASSWORD '{PASSWORD}'")
     with connect([first], user="postgres"):
         pass
+    whoami = ("pgregentctl", "psql", "--", "-Atc", "SELECT current_user")
+    assert (first.ok(*whoami), second.ok(*whoami)) == ("postgres\n", "pgregent_admin\n")
     key = second.read(STATE + "/identity.key")
     assert "The access of node2 has ended" in first.ok("pgregent", "leave", "node2", "--force")
     assert first.sql("SELECT count(*) FROM pg_stat_replication") == "0"

@@ -1,5 +1,4 @@
 """pgregent init --standby-of: a second site that streams through changes at both sites, and exchanges roles with the first."""
-import json
 import os
 import re
 import subprocess
@@ -126,8 +125,9 @@ def test_renewal_a_lagging_site_and_a_lost_site(work):
         first.ok("pgregentctl", "promote-cluster", "--force")
         writes.reach([first], [second])
 
-        first.ok("pgregentctl", "edit-config", "--force", "--set", "postgresql.pg_hba=" + json.dumps(["local all all peer"]))
-        wait_until(lambda: first.sql("SELECT count(*) FROM pg_hba_file_rules") == "1", 30, "only local logins are left")
+        # The agent would complete a list of edit-config.
+        first.write(first.sql("SHOW hba_file"), "local all all peer\n")
+        first.sql("SELECT pg_reload_conf()")
         assert "Could not ask a running server" in second.run("pgregentctl", "promote-cluster", "--force").stderr
 
         first.power_off()

@@ -12,7 +12,7 @@
 #include "common/model/commit_module.h"
 #include "worker/postgres/operations/argv.h"
 #include "worker/postgres/config/file_text.h"
-#include "worker/postgres/config/hba.h"
+#include "common/config/access/hba.h"
 #include "worker/postgres/config/libraries.h"
 #include "worker/postgres/config/parameters.h"
 #include "worker/postgres/config/syncfs.h"
