@@ -66,6 +66,28 @@ static bool is_setup_command(const char *word)
 	return false;
 }
 
+/* A word without a dot or a slash that names no file is a mistyped command. Patroni would run with
+ * the configuration of the environment, which stays so under its name, and for an agent that is
+ * running already when it is upgraded. */
+static bool is_mistyped_command(const char *word, char **argv)
+{
+	const char *slash = strrchr(argv[0], '/');
+	return word[0] != '\0' && word[0] != '-' && strpbrk(word, "./") == NULL &&
+	       access(word, F_OK) != 0 && !str_eq(slash != NULL ? slash + 1 : argv[0], "patroni") &&
+	       getenv("PGREGENT_HANDOVER") == NULL;
+}
+
+/* After these options the first word is a file, which need not exist. */
+static bool has_file_mode(int argc, char **argv)
+{
+	for (int i = 2; i < argc; i++) {
+		if (str_starts(argv[i], "--g") || str_starts(argv[i], "--va") ||
+			str_starts(argv[i], "--expl"))
+			return true;
+	}
+	return false;
+}
+
 enum launch_mode launch_args(struct launch *l, int argc, char **argv, struct err *err)
 {
 	static const struct {
@@ -78,7 +100,8 @@ enum launch_mode launch_args(struct launch *l, int argc, char **argv, struct err
 	};
 	memset(l, 0, sizeof(*l));
 	l->runtime_fd = -1;
-	if (argc > 1 && is_setup_command(argv[1]))
+	if (argc > 1 && (is_setup_command(argv[1]) ||
+				(is_mistyped_command(argv[1], argv) && !has_file_mode(argc, argv))))
 		return LAUNCH_EXEC_SETUP;
 	bool only_names = false;
 	for (int i = 1; i < argc; i++) {
@@ -112,7 +135,13 @@ enum launch_mode launch_args(struct launch *l, int argc, char **argv, struct err
 		if (!known && !take_ignored(argc, argv, &i))
 			return LAUNCH_EXEC_WORKER;
 	}
-	return LAUNCH_RUN;
+	if (l->config == NULL || !is_mistyped_command(l->config, argv))
+		return LAUNCH_RUN;
+	err_set(err, ERR_INVAL, 0,
+		"there is no file %s, and a command must be the first argument: see pgregent "
+		"--help",
+		l->config);
+	return LAUNCH_USAGE;
 }
 
 /* ---- programs ---- */

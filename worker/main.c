@@ -238,7 +238,9 @@ static int one_shot(const struct options *o)
 	case MODE_EXPLAIN: return oneshot_explain(o);
 	case MODE_GENERATE_SAMPLE:
 	case MODE_GENERATE: return oneshot_generate(o);
-	case MODE_VERSION: return printf("pgregent %s\n", PGREGENT_VERSION) < 0;
+	case MODE_VERSION:
+		return printf(o->json ? "{\"pgregent\": \"%s\"}\n" : "pgregent %s\n",
+			       PGREGENT_VERSION) < 0;
 	case MODE_HELP: return fputs(options_usage, stdout) < 0;
 	}
 	return 2;
@@ -249,7 +251,9 @@ int main(int argc, char **argv)
 	struct err err = ERR_INIT;
 	struct options options;
 	if (options_parse(&options, argc, argv, &err) != ERR_OK) {
-		fprintf(stderr, "%s\npgregent: error: %s\n", options_usage, err.text);
+		fprintf(stderr, "%.*s\npgregent: error: %s; see pgregent --help\n",
+			(int)(strstr(options_usage, "\n\n") - options_usage), options_usage,
+			err.text);
 		return 2;
 	}
 	int status = one_shot(&options);

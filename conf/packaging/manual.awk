@@ -78,7 +78,6 @@ kind == "page" {
 usage && /^$/ {
 	print ".fi"
 	usage = 0
-	list = headless = kind == "help"
 	next
 }
 usage {
@@ -94,7 +93,6 @@ usage {
 	else if (kind == "help")
 		print (groups++ ? "" : ".SH COMMANDS\n") ".SS " plain(substr($0, 1, length($0) - 1))
 	list = 1
-	headless = 0
 	next
 }
 /^$/ {
@@ -111,9 +109,6 @@ list && /^          / {
 	next
 }
 list {
-	if (headless)
-		print ".SH OPTIONS"
-	headless = 0
 	sub(/^ +/, "")
 	at = match($0, /  +/)
 	printf ".TP\n\\fB%s\\fR\n%s\n", plain(substr($0, 1, at - 1)), plain(substr($0, at + RLENGTH))

@@ -25,13 +25,14 @@ help() {
 	[ -n "$text" ] || { echo "$0: $1 $2 --help says nothing" >&2; exit 1; }
 	printf '%s\n' "$text"
 }
+commands_of() { help "$1" "" | sed -n '/^Options:/q; s/^  \([a-z][a-z-]*\) .*/\1/p'; }
 
 {
 	head_of pgregent 8 "high availability for PostgreSQL"
 	help pgregent "" | roff help
 	echo .SH DESCRIPTION
 	sed -n '3,/^$/p' "$here/../../README.md" | roff page
-	for command in init join token nodes set move leave authority; do
+	for command in $(commands_of pgregent); do
 		printf '.SH %s\n' "$command" | tr '[:lower:]' '[:upper:]'
 		help pgregent "$command" | roff command
 	done
@@ -43,7 +44,7 @@ help() {
 {
 	head_of pgregentctl 1 "look at a PostgreSQL cluster and steer it"
 	help pgregentctl "" | roff help
-	for command in $("$programs/pgregentctl" --help | sed -n '/^Options:/q; s/^  \([a-z][a-z-]*\) .*/\1/p'); do
+	for command in $(commands_of pgregentctl); do
 		printf '.SH %s\n' "$command" | tr '[:lower:]' '[:upper:]'
 		help pgregentctl "$command" | roff command
 	done

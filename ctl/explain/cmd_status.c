@@ -299,12 +299,8 @@ static void print_vip(const json_t *status)
 static void print_status(const json_t *status)
 {
 	const json_t *leader = status_member(status, json_path_str(status, "leader"));
-	const json_t *conditions = json_object_get(status, "conditions");
 	text_print_health(status);
-	for (size_t i = 0; i < json_array_size(conditions); i++) {
-		printf("\n");
-		text_print_condition(status, json_array_get(conditions, i));
-	}
+	text_print_causes(status);
 	print_members(status);
 	if (!json_is_true(json_path(status, "dcs.reachable")))
 		printf("The list of members is the last one that was read from the DCS.\n");

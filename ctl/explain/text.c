@@ -9,6 +9,7 @@
 
 #include "common/core/str.h"
 #include "common/status/status.h"
+#include "ctl/explain/causes.h"
 
 #define TEXT_BYTES (64 * 1024)
 #define WIDTH_MIN  40
@@ -87,8 +88,10 @@ void text_add_time(struct buf *out, int64_t wall_us, bool milliseconds)
 		buf_addf(out, ".%03d", (int)(wall_us / 1000 % 1000));
 }
 
-void text_print_condition(const json_t *status, const json_t *condition)
+static void print_cause(const json_t *status, const json_t *cause)
 {
+	const json_t *condition = json_object_get(cause, "earliest"),
+		     *lines = json_object_get(cause, "lines");
 	AUTO(buf) line = BUF_INIT(TEXT_BYTES);
 	const char *level = member_str(condition, "level"),
 		   *member = member_str(condition, "member");
@@ -96,14 +99,12 @@ void text_print_condition(const json_t *status, const json_t *condition)
 	/* The member's own clock is used if it responded, because clocks may differ. */
 	const json_t *now = json_object_get(status_member(status, member), "time");
 	int64_t now_us = status_time_us(now != NULL ? now : json_object_get(status, "time"));
-	buf_addf(&line, "%s%s%s", member, member[0] != '\0' ? ": " : "",
-		member_str(condition, "message"));
-	text_paragraph(text_colour_of_level(level),
-		str_eq(level, "critical")  ? "CRITICAL"
-		: str_eq(level, "warning") ? "WARNING"
-					   : "INFO",
-		INDENT, buf_str(&line));
-	buf_reset(&line);
+	const char *label = str_eq(level, "critical")  ? "CRITICAL"
+			    : str_eq(level, "warning") ? "WARNING"
+						       : "INFO";
+	for (size_t i = 0; i < json_array_size(lines); i++)
+		text_paragraph(text_colour_of_level(level), i == 0 ? label : "", INDENT,
+			json_string_value(json_array_get(lines, i)));
 	if (since_us != 0) {
 		buf_adds(&line, "Since ");
 		text_add_time(&line, since_us, false);
@@ -116,7 +117,23 @@ void text_print_condition(const json_t *status, const json_t *condition)
 	}
 	buf_addf(&line, "condition=%s", member_str(condition, "name"));
 	text_paragraph(COLOUR_NONE, "", INDENT, buf_str(&line));
-	text_paragraph(COLOUR_BOLD, "  To do:", INDENT, member_str(condition, "hint"));
+	text_paragraph(COLOUR_BOLD, "  To do:", INDENT, member_str(cause, "hint"));
+}
+
+void text_print_condition(const json_t *status, const json_t *condition)
+{
+	json_auto_t *one = json_pack("[O]", condition);
+	json_auto_t *causes = causes_of(one);
+	print_cause(status, json_array_get(causes, 0));
+}
+
+void text_print_causes(const json_t *status)
+{
+	json_auto_t *causes = causes_of(json_object_get(status, "conditions"));
+	for (size_t i = 0; i < json_array_size(causes); i++) {
+		printf("\n");
+		print_cause(status, json_array_get(causes, i));
+	}
 }
 
 static void print_other_site(const json_t *site)

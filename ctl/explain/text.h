@@ -17,6 +17,8 @@ void text_paragraph(enum colour colour, const char *label, unsigned indent, cons
 void text_add_time(struct buf *out, int64_t wall_us, bool milliseconds);
 /* One condition of a status document: who has it, since when, and what to do. */
 void text_print_condition(const json_t *status, const json_t *condition);
+/* All conditions of the document; one that several members have is printed once. */
+void text_print_causes(const json_t *status);
 void text_print_health(const json_t *status);
 /* cmd_events.c: one line of the timeline, and the width of its column of members. */
 void events_print_one(const json_t *event, unsigned name_columns);

@@ -64,6 +64,7 @@ man=$dest/usr/share/man
 commands=$("$dest/usr/bin/pgregentctl" --help | sed -n '/^Options:/q; s/^  \([a-z][a-z-]*\) .*/\1/p')
 check "pgregentctl(1) lacks a command" [ "$(grep -c '^\.SH' "$man/man1/pgregentctl.1")" -eq $(($(wc -w <<<"$commands") + 5)) ]
 check "pgregent.yml(5) lacks a key" [ "$(grep -c '^\\fB\\fB.*in force: ' "$man/man5/pgregent.yml.5")" -eq "$(grep -c '^| `' docs/reference/settings.md)" ]
+check "pgregent(8) lacks a command" grep -qx '\.SH AUTHORITY' "$man/man8/pgregent.8"
 check "pgregent(8) lacks an option" grep -q 'validate\\-config' "$man/man8/pgregent.8"
 if command -v groff >/dev/null; then
 	for page in "$man"/man?/*; do

@@ -54,7 +54,7 @@ static bool detect_outage(struct explain *ex, const struct pool *pool)
 	else if (pool->route.login_error[0] != '\0')
 		condition_holds(cs, CONDITION_POOLER_LOGIN_REFUSED, .pool = name,
 			.member = pool->route.checked.member, .reason = pool->route.login_error);
-	else if (pool->route.known && !pool->route.usable)
+	else if (pool->route.known && !pool->route.usable && !pool->pooler->pg->bootstrapping)
 		condition_holds(cs, CONDITION_POOLER_WITHOUT_SERVER, .pool = name,
 			.reason = pool->route.why_not);
 	else if (pool->process.paused_until_ms != 0)

@@ -160,7 +160,9 @@ static const json_t *explain_key(const struct explanation *x, const char *key, s
 
 /* ---- output ---- */
 
-static void print_line(const char *key, const char *index, const json_t *value, const char *source)
+/* rows: NULL, or the JSON array that gets the line instead. */
+static void print_line(
+	json_t *rows, const char *key, const char *index, const json_t *value, const char *source)
 {
 	AUTO(buf) name = BUF_INIT(LINE_BYTES);
 	AUTO(buf) shown = BUF_INIT(LINE_BYTES);
@@ -169,26 +171,32 @@ static void print_line(const char *key, const char *index, const json_t *value, 
 	buf_adds(&name, index);
 	add_value(key, value, &shown);
 	buf_add_shown(&origin, source);
+	if (rows != NULL) {
+		json_array_append_new(rows, json_pack("{s:s,s:s?,s:s}", "key", buf_str(&name),
+						    "value", value != NULL ? buf_str(&shown) : NULL,
+						    "source", buf_str(&origin)));
+		return;
+	}
 	printf("%-*s = %-*s  %s\n", KEY_COLUMNS, buf_str(&name), VALUE_COLUMNS, buf_str(&shown),
 		buf_str(&origin));
 }
 
-static void print_key(const struct explanation *x, const char *key)
+static void print_key(const struct explanation *x, const char *key, json_t *rows)
 {
 	AUTO(buf) source = BUF_INIT(LINE_BYTES);
 	const json_t *value = explain_key(x, key, &source);
 	if (!is_rule_list(key, value)) {
-		print_line(key, "", value, buf_str(&source));
+		print_line(rows, key, "", value, buf_str(&source));
 		return;
 	}
 	for (size_t i = 0; i < json_array_size(value); i++) {
 		char index[24];
 		snprintf(index, sizeof(index), ".%zu", i);
-		print_line(key, index, json_array_get(value, i), buf_str(&source));
+		print_line(rows, key, index, json_array_get(value, i), buf_str(&source));
 	}
 }
 
-static enum err_code print_all(const struct explanation *x, struct err *err)
+static enum err_code print_all(const struct explanation *x, bool json, struct err *err)
 {
 	json_auto_t *all = json_copy(x->offers);
 	json_object_update_missing(all, x->effective);
@@ -200,13 +208,19 @@ static enum err_code print_all(const struct explanation *x, struct err *err)
 		return err_set(err, ERR_NOMEM, 0, "out of memory");
 	json_object_foreach(all, key, unused) keys[count++] = key;
 	qsort(keys, count, sizeof(*keys), str_order);
+	json_auto_t *doc = json ? json_pack("{s:[],s:[]}", "remarks", "settings") : NULL;
 	for (const char *p = buf_str(&x->remarks); *p != '\0';) {
 		size_t n = strcspn(p, "\n");
-		printf("# %.*s\n", (int)n, p);
+		if (json)
+			json_array_append_new(json_object_get(doc, "remarks"), json_stringn(p, n));
+		else
+			printf("# %.*s\n", (int)n, p);
 		p += n + (p[n] == '\n');
 	}
 	for (size_t i = 0; i < count; i++)
-		print_key(x, keys[i]);
+		print_key(x, keys[i], json_object_get(doc, "settings"));
+	if (json && json_dumpf(doc, stdout, JSON_INDENT(2) | JSON_ENSURE_ASCII) == 0)
+		printf("\n");
 	return fflush(stdout) == 0 ? ERR_OK
 				   : err_set(err, ERR_SYS, errno, "could not write the output");
 }
@@ -230,7 +244,7 @@ static enum err_code explain(struct explanation *x, const struct options *o, str
 	if (rc != ERR_OK)
 		return rc;
 	effective_compute(x);
-	rc = print_all(x, err);
+	rc = print_all(x, o->json, err);
 	/* A configuration that the agent refuses is explained too: the source is what one looks
 	 * for. */
 	if (rc == ERR_OK && config_refused(&x->local, err) != ERR_OK)

@@ -4,16 +4,24 @@
 #include <string.h>
 
 const char options_usage[] =
-	"usage: pgregent [-h] [--version] [--validate-config | --generate-sample-config |\n"
-	"                --generate-config | --explain-config] [--dsn DSN]\n"
-	"                [--ignore-listen-port] [--print] [configfile]\n"
-	"       pgregent init | join | token | nodes | set | leave [--help]\n"
+	"usage: pgregent COMMAND [OPTIONS]\n"
+	"       pgregent [OPTIONS] [configfile]\n"
 	"\n"
-	"  init                      create a cluster with this machine as its first node\n"
-	"  join TOKEN                add this machine to a cluster\n"
-	"  token                     print a join command; list or revoke tokens\n"
-	"  nodes                     list the nodes and their votes\n"
-	"  leave [NAME]              remove a node, and end its access\n"
+	"Create a cluster:\n"
+	"  init       create a cluster with this machine as its first node\n"
+	"  join       add this machine to a cluster\n"
+	"  token      print a join command; list or revoke tokens\n"
+	"\n"
+	"Change what all nodes share:\n"
+	"  set        show or change backups, pooler, virtual IP and other shared settings\n"
+	"  authority  save the certificate authority that applications trust\n"
+	"\n"
+	"Manage the nodes:\n"
+	"  nodes      list the nodes and their votes\n"
+	"  move       give this node a new address\n"
+	"  leave      remove a node, and end its access\n"
+	"\n"
+	"Options:\n"
 	"  configfile                file or directory; without it the environment is used\n"
 	"                            (PATRONI_CONFIGURATION, PATRONI_*)\n"
 	"  -h, --help                show this help and exit\n"
@@ -22,6 +30,7 @@ const char options_usage[] =
 	"  --explain-config          print each value in effect with its source, and exit\n"
 	"  --generate-sample-config  write a sample configuration to configfile, else to stdout\n"
 	"  --generate-config         the same from a running PostgreSQL\n"
+	"  --format pretty|json      with --explain-config or --version: the output format\n"
 	"  --dsn DSN                 with --generate-config: how to connect, as superuser\n"
 	"  -i, --ignore-listen-port  with --validate-config: listen ports may be in use\n"
 	"  -p, --print               with --validate-config: print the configuration, secrets too\n"
@@ -31,7 +40,10 @@ const char options_usage[] =
 	"                            restart it from this node's data\n"
 	"  --user NAME               when started as root, run as this user (default: postgres)\n"
 	"  --data-dir PATH           PostgreSQL's data directory, instead of postgresql.data_dir\n"
-	"  --runtime-dir PATH        the directory for sockets and locks\n";
+	"  --runtime-dir PATH        the directory for sockets and locks\n"
+	"\n"
+	"  Without a command, pgregent runs the agent. COMMAND --help describes a command.\n"
+	"  `pgregentctl --help` lists the commands for a running cluster, such as status.\n";
 
 static const struct {
 	const char *name;
@@ -46,6 +58,7 @@ static const struct {
 	{ "generate-config", '\0', MODE_GENERATE },
 	{ "launch", '\0', MODE_LAUNCH },
 	{ "dsn", '\0', MODE_RUN },
+	{ "format", '\0', MODE_RUN },
 	{ "user", '\0', MODE_RUN },
 	{ "ignore-listen-port", 'i', MODE_RUN },
 	{ "print", 'p', MODE_RUN },
@@ -107,9 +120,10 @@ static enum err_code long_option(struct options *o, int argc, char **argv, int *
 	int which = find_long(name, len, err);
 	if (which < 0)
 		return err->code;
-	const char **value = strcmp(known[which].name, "dsn") == 0    ? &o->dsn
-			     : strcmp(known[which].name, "user") == 0 ? &o->user
-								      : NULL;
+	const char **value = strcmp(known[which].name, "dsn") == 0	? &o->dsn
+			     : strcmp(known[which].name, "user") == 0	? &o->user
+			     : strcmp(known[which].name, "format") == 0 ? &o->format
+									: NULL;
 	if (value == NULL) {
 		if (eq != NULL)
 			return err_set(err, ERR_INVAL, 0, "argument --%s: takes no value",
@@ -145,5 +159,14 @@ enum err_code options_parse(struct options *o, int argc, char **argv, struct err
 			o->config = a;
 		}
 	}
-	return rc;
+	if (rc != ERR_OK || o->format == NULL || o->mode == MODE_HELP)
+		return rc;
+	if (o->mode != MODE_EXPLAIN && o->mode != MODE_VERSION)
+		return err_set(err, ERR_INVAL, 0,
+			"argument --format: needs --explain-config or --version");
+	o->json = strcmp(o->format, "json") == 0;
+	if (!o->json && strcmp(o->format, "pretty") != 0)
+		return err_set(err, ERR_INVAL, 0,
+			"argument --format: allowed are pretty and json, not %s", o->format);
+	return ERR_OK;
 }

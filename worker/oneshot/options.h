@@ -16,7 +16,8 @@ enum option_mode {
 };
 struct options {
 	enum option_mode mode;
-	bool ignore_listen_port, print;
+	bool ignore_listen_port, print, json;
+	const char *format; /* NULL = not given */
 	const char *dsn;    /* NULL = not given */
 	const char *user;   /* NULL = not given */
 	const char *config; /* NULL = not given */

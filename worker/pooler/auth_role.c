@@ -31,6 +31,7 @@ struct auth_role {
 	uint64_t generation; /* of the postmaster that the following is about */
 	unsigned serial, pass_serial;
 	bool role_made, role_enabled;
+	bool first_pass_due; /* this member has bootstrapped the cluster, which has no role yet */
 	bool drops_old_function;
 	int64_t unneeded_since_ms; /* of that function; 0 = a pooler may need it */
 	json_t *installed;	   /* an object with the OIDs of databases as keys */
@@ -183,6 +184,7 @@ static void on_pass_done(struct co *co, void *arg)
 	struct auth_role *a = arg;
 	PQclear(a->databases);
 	a->databases = NULL;
+	a->first_pass_due = false;
 	memcpy(a->failure, a->pass_failure, sizeof(a->failure));
 	if (a->pass_serial == a->serial)
 		a->next_ms = clock_boot_ms() +
@@ -212,6 +214,7 @@ void auth_role_follow(struct pooler *pl)
 	struct auth_role *a = auth_role_of(pl);
 	if (a == NULL || co_busy(&a->co))
 		return;
+	a->first_pass_due = pg->bootstrapping || (a->first_pass_due && pg->role == PG_ROLE_PRIMARY);
 	if (pl->set.section == NULL || pg->role != PG_ROLE_PRIMARY ||
 		pg->state != PG_STATE_RUNNING || pg->bootstrapping || !facts->valid ||
 		facts->in_recovery) {
@@ -229,6 +232,11 @@ void auth_role_follow(struct pooler *pl)
 	a->pass_serial = a->serial;
 	a->pass_failure[0] = '\0';
 	co_start(&a->co, pg->h, pass_step, on_pass_done, a);
+}
+
+bool auth_role_is_coming(const struct pooler *pl)
+{
+	return pl->pg->bootstrapping || (pl->auth_role != NULL && pl->auth_role->first_pass_due);
 }
 
 void auth_role_forget(struct pooler *pl)

@@ -63,4 +63,5 @@ json_t *notices_state(const struct pooler *pl);
 
 /* auth_role.c */
 void auth_role_follow(struct pooler *pl);
-void auth_role_forget(struct pooler *pl); /* everything is checked again */
+bool auth_role_is_coming(const struct pooler *pl); /* on this member's new cluster */
+void auth_role_forget(struct pooler *pl);	   /* everything is checked again */

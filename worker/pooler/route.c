@@ -465,6 +465,12 @@ static void check(struct loop *l, void *arg)
 	(void)l;
 	if (!pool_wanted(pool) || r->checked.member[0] == '\0' || pgc_busy(&r->conn))
 		return;
+	/* A login could only fail, and leave a FATAL in the log of a new cluster. */
+	if (auth_role_is_coming(pool->pooler) &&
+		str_eq(r->checked.member, pool->pooler->g->welcome.name)) {
+		check_in(pool, CHECK_MS);
+		return;
+	}
 	r->in_doubt = same_server(&r->server, &r->checked);
 	const struct pooler_settings *set = &pool->pooler->set;
 	const char *sql = set->limit_connections || set->list_databases ? CHECK_WITH_DATABASES_SQL

@@ -108,7 +108,8 @@ def test_a_replica_that_needs_a_new_base_backup(rig):  # noqa: F811
     op, n1 = Operator(rig.cluster, rig.leader), rig.replica
 
     def reinit(finding):
-        wait_until(lambda: op.run(*finding.advised("pgregentctl reinit it n1").split()[1:], "--force").returncode == 0, BOUND, "reinit is accepted", 1)
+        words = finding.advised("pgregentctl reinit it n1").split()[1:]
+        wait_until(lambda: op.run(*words, "--force").returncode == 0, BOUND, "reinit is accepted", 1)
         rig.streams()
         op.gone(finding.name)
 

@@ -10,6 +10,7 @@
 #include "common/ext/json.h"
 #include "common/ext/yaml.h"
 #include "ctl/args.h"
+#include "ctl/explain/causes.h"
 #include "ctl/terminal/diff.h"
 #include "ctl/terminal/table.h"
 
@@ -181,10 +182,44 @@ static void test_diff(void **state)
 	buf_done(&out);
 }
 
+static void test_causes(void **state)
+{
+	(void)state;
+	static const char *const rows[][4] = { { "a", "n0", "down", "Start n0, not n01." },
+		{ "b", "n0", "pending", "Restart." }, { "a", "n1", "down", "Start n1, not n01." },
+		{ "a", "n2", "gone", "Start n2, not n01." },
+		{ "a", "n3", "down", "Another cure for n3." }, { "b", "n1", "pending", "Restart." },
+		{ "b", NULL, "of the cluster", "Restart." }, { "c", "n0", "lost", "Check n0." },
+		{ "c", "n1", "lost", "Check n0." } };
+	json_auto_t *conditions = json_array();
+	AUTO(buf) text = BUF_INIT(4096);
+	for (unsigned i = 0; i < sizeof(rows) / sizeof(rows[0]); i++)
+		json_array_append_new(conditions,
+			json_pack("{s:s,s:s,s:s*,s:s,s:s,s:o}", "name", rows[i][0], "level",
+				"warning", "member", rows[i][1], "message", rows[i][2], "hint",
+				rows[i][3], "since",
+				json_sprintf("2031-01-01T00:00:%02u.000000+00:00", 30 - i)));
+	json_auto_t *causes = causes_of(conditions);
+	for (size_t i = 0; i < json_array_size(causes); i++) {
+		const json_t *cause = json_array_get(causes, i),
+			     *lines = json_object_get(cause, "lines");
+		for (size_t k = 0; k < json_array_size(lines); k++)
+			buf_addf(&text, "%s|", json_string_value(json_array_get(lines, k)));
+		buf_addf(&text, "%s\n", json_path_str(cause, "hint"));
+	}
+	assert_string_equal(buf_str(&text), "n0, n1: down|n2: gone|Start MEMBER, not n01.\n"
+					    "n0, n1: pending|Restart.\n"
+					    "n3: down|Another cure for n3.\n"
+					    "of the cluster|Restart.\n"
+					    "n0, n1: lost|Check n0.\n");
+	assert_string_equal(json_path_str(json_array_get(causes, 0), "earliest.member"), "n2");
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = { cmocka_unit_test(test_json_as_python),
 		cmocka_unit_test(test_args), cmocka_unit_test(test_table),
-		cmocka_unit_test(test_diff), cmocka_unit_test(test_yaml_values) };
+		cmocka_unit_test(test_diff), cmocka_unit_test(test_causes),
+		cmocka_unit_test(test_yaml_values) };
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -166,6 +166,12 @@ static void test_launch_args(void **state)
 		{ { "p", "--validate-config", "a.yml" }, LAUNCH_EXEC_WORKER, NULL, NULL, NULL,
 			NULL },
 		{ { "p", "a.yml", "b.yml" }, LAUNCH_EXEC_WORKER, NULL, NULL, NULL, NULL },
+		{ { "p", "inti" }, LAUNCH_EXEC_SETUP, NULL, NULL, NULL, NULL },
+		{ { "p", "inti", "--vip", "10.0.0.1" }, LAUNCH_EXEC_SETUP, NULL, NULL, NULL, NULL },
+		{ { "p", "--user", "pg", "init" }, LAUNCH_USAGE, NULL, NULL, NULL, NULL },
+		{ { "p", "new", "--generate-sample-config" }, LAUNCH_EXEC_WORKER, NULL, NULL, NULL,
+			NULL },
+		{ { "/usr/bin/patroni", "inti" }, LAUNCH_RUN, "inti", NULL, NULL, NULL },
 		/* Without the mode that they belong to they say nothing. */
 		{ { "p", "-i", "a.yml" }, LAUNCH_RUN, "a.yml", NULL, NULL, NULL },
 		{ { "p", "a.yml", "-pi", "--dsn", "x" }, LAUNCH_RUN, "a.yml", NULL, NULL, NULL },

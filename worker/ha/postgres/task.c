@@ -169,7 +169,7 @@ bool rule_task_running(struct step *s)
 		return true;
 	if (start_outdated(s))
 		return true;
-	if (s->unlocked)
+	if (s->unlocked && !s->m->bootstrap.running)
 		plan_note(s, HA_LOG_INFO, "not healthy enough for leader race");
 	return plan_done(s, RULE_H5, "%s in progress", ha_task_word(s->v->task));
 }

@@ -9,6 +9,13 @@
 #include "worker/programs/etcd/managed/site.h"
 #include "worker/programs/setup/setup.h"
 
+void print_json(json_t *doc)
+{
+	json_dumpf(doc, stdout, JSON_INDENT(2) | JSON_ENSURE_ASCII);
+	printf("\n");
+	json_decref(doc);
+}
+
 void print_warnings(const json_t *texts)
 {
 	for (size_t i = 0; i < json_array_size(texts); i++) {
@@ -51,23 +58,47 @@ void print_connection(struct setup *s, const json_t *registry)
 			: "");
 }
 
-static void print_node(struct setup *s, const char *name, const json_t *node, const json_t *members)
+/* members: NULL = etcd's list is not known. */
+static json_t *describe_node(
+	struct setup *s, const char *name, const json_t *node, const json_t *members)
 {
 	static const char *const states[] = { [STATE_SILENT] = "does not respond",
 		[STATE_WAITS] = "waits to be added",
 		[STATE_RUNS] = "runs" };
 	const char *place = json_path_str(node, "raft");
 	enum vote_state state = STATE_SILENT;
-	if (place == NULL)
-		return;
 	const json_t *member = member_at(members, place);
+	bool votes = member != NULL && !json_is_true(json_object_get(member, "isLearner"));
 	coordinator_probe(&s->node, &place, 1, &state);
-	printf("%-16s %-22s %-8s %-5s %s\n", name, place,
-		json_path_int(node, "postgres") != 0 ? "data" : "witness",
-		members == NULL								? "?"
-		: member != NULL && !json_is_true(json_object_get(member, "isLearner")) ? "yes"
-											: "no",
-		states[state]);
+	return json_pack("{s:s,s:s,s:s,s:o,s:s}", "name", name, "address", place, "kind",
+		json_path_int(node, "postgres") != 0 ? "data" : "witness", "vote",
+		members != NULL ? json_boolean(votes) : json_null(), "etcd", states[state]);
+}
+
+static void print_nodes(struct setup *s, const json_t *registry, const json_t *rows)
+{
+	size_t index;
+	json_t *row;
+	printf("%-16s %-22s %-8s %-5s %s\n", "Node", "Address", "Kind", "Vote", "etcd");
+	json_array_foreach(rows, index, row)
+	{
+		const json_t *vote = json_object_get(row, "vote");
+		printf("%-16s %-22s %-8s %-5s %s\n", json_path_or_empty(row, "name"),
+			json_path_or_empty(row, "address"), json_path_or_empty(row, "kind"),
+			json_is_null(vote)   ? "?"
+			: json_is_true(vote) ? "yes"
+					     : "no",
+			json_path_or_empty(row, "etcd"));
+	}
+	json_auto_t *section = site_standby_section(registry);
+	if (section != NULL)
+		printf("\nThe cluster is linked to the site %s, at %s.\n",
+			json_path_or_empty(registry, "site.scope"),
+			json_path_or_empty(section, "host"));
+	if (registry_rotating(registry))
+		printf("\nA node is leaving, and its access has not ended yet. That needs all "
+		       "nodes above to run.\n");
+	print_connection(s, registry);
 }
 
 enum err_code command_nodes(struct setup *s, struct err *err)
@@ -82,20 +113,18 @@ enum err_code command_nodes(struct setup *s, struct err *err)
 	json_auto_t *list = rc != ERR_OK ? NULL
 					 : ask_etcd(&s->node, e.base, "/cluster/member/list", NULL,
 						   REGISTRY_CALL_MS, NULL, 0);
-	printf("%-16s %-22s %-8s %-5s %s\n", "Node", "Address", "Kind", "Vote", "etcd");
+	json_auto_t *rows = json_array();
 	json_object_foreach(json_object_get(registry, "nodes"), name, node)
 	{
-		print_node(s, name, node, json_object_get(list, "members"));
+		if (json_path_str(node, "raft") != NULL)
+			json_array_append_new(rows,
+				describe_node(s, name, node, json_object_get(list, "members")));
 	}
-	json_auto_t *section = site_standby_section(registry);
-	if (section != NULL)
-		printf("\nThe cluster is linked to the site %s, at %s.\n",
-			json_path_or_empty(registry, "site.scope"),
-			json_path_or_empty(section, "host"));
-	if (registry_rotating(registry))
-		printf("\nA node is leaving, and its access has not ended yet. That needs all "
-		       "nodes "
-		       "above to run.\n");
-	print_connection(s, registry);
+	if (s->o.json)
+		print_json(json_pack("{s:s,s:O,s:s?,s:b}", "cluster", s->node.scope, "nodes", rows,
+			"other_site", json_path_str(registry, "site.scope"), "node_leaving",
+			registry_rotating(registry)));
+	else
+		print_nodes(s, registry, rows);
 	return rc;
 }

@@ -21,15 +21,21 @@ static bool changes_anything(const struct options *o)
 	       o->pooler || o->no_pooler || o->certificate != NULL;
 }
 
-static void print_settings(const json_t *settings)
+static json_t *shown_settings(const json_t *settings)
 {
-	AUTO(buf) text = BUF_INIT(TEXT_MAX);
 	json_auto_t *copy = json_deep_copy(settings);
 	server_certificate_summarize(copy);
-	json_auto_t *shown = copy != NULL ? show_without_secrets(copy) : NULL;
+	json_t *shown = copy != NULL ? show_without_secrets(copy) : json_object();
 	json_object_del(shown, "serial");
 	json_object_del(shown, "replaced");
 	json_object_del(shown, "removed");
+	return shown;
+}
+
+static void print_settings(const json_t *settings)
+{
+	AUTO(buf) text = BUF_INIT(TEXT_MAX);
+	json_auto_t *shown = shown_settings(settings);
 	if (json_object_size(shown) > 0 && yaml_write(shown, &text))
 		fputs(buf_str(&text), stdout);
 	else
@@ -262,30 +268,42 @@ enum err_code settings_await_nodes(struct setup *s, struct entry *e, struct err 
 		APPLIED_MS / 1000, buf_str(&behind));
 }
 
-static void print_next_steps(const json_t *before, const json_t *after)
+static void add_step(json_t *steps, const char *text)
 {
+	json_array_append_new(steps, json_string(text));
+}
+
+static json_t *next_steps(const json_t *before, const json_t *after)
+{
+	json_t *steps = json_array();
 	bool by_pooler = str_eq_nocase(json_path_str(after, "vip.follows"), "pooler");
 	bool was_direct = json_path(before, "vip") != NULL &&
 			  !str_eq_nocase(json_path_str(before, "vip.follows"), "pooler");
 	bool is_direct = json_path(after, "vip") != NULL && !by_pooler;
 	if (was_direct != is_direct || is_first_backup(before, after))
-		printf("PostgreSQL must be restarted for this: pgregentctl restart --rolling\n");
+		add_step(steps,
+			"PostgreSQL must be restarted for this: pgregentctl restart --rolling");
 	if (json_path(before, "removed.backup") == NULL &&
 		json_path(after, "removed.backup") != NULL)
-		printf("Backups are off, and the repository stays as it is. PostgreSQL keeps all "
-		       "WAL in pg_wal until it is restarted: pgregentctl restart --rolling\n");
+		add_step(steps,
+			"Backups are off, and the repository stays as it is. PostgreSQL keeps all "
+			"WAL in pg_wal until it is restarted: pgregentctl restart --rolling");
 	if (changes_place(before, after))
-		printf("Unless the new place has the cluster's backups, archiving stops now and "
-		       "WAL stays in pg_wal. To begin an empty repository there, run: pgregentctl "
-		       "backup new-repository\n");
+		add_step(steps,
+			"Unless the new place has the cluster's backups, archiving stops now and "
+			"WAL stays in pg_wal. To begin an empty repository there, run: pgregentctl "
+			"backup new-repository");
 	if (is_direct && json_path(before, "pooler") == NULL && json_path(after, "pooler") != NULL)
-		printf("The virtual IP still moves at each switchover. When all applications use "
-		       "the "
-		       "pooler's port, run: pgregent set vip.follows=pooler\n");
+		add_step(steps,
+			"The virtual IP still moves at each switchover. When all applications use "
+			"the "
+			"pooler's port, run: pgregent set vip.follows=pooler");
 	if (json_path(before, "replaced.backup") == NULL &&
 		json_path(after, "replaced.backup") != NULL)
-		printf("The section backup of the nodes' files no longer applies, and can be "
-		       "removed.\n");
+		add_step(steps,
+			"The section backup of the nodes' files no longer applies, and can be "
+			"removed.");
+	return steps;
 }
 
 /* The nodes verify each other, so all must trust a new root before the first one uses it. The old
@@ -320,6 +338,37 @@ static enum err_code prepare_certificate(struct setup *s, struct entry *e, struc
 	return trust_root(s, s->certificate, e, err);
 }
 
+static void print_result_json(const json_t *settings, bool changed, json_t *steps)
+{
+	print_json(
+		json_pack("{s:b,s:o,s:o}", "changed", changed, "settings", shown_settings(settings),
+			"next_steps", steps != NULL ? json_incref(steps) : json_array()));
+}
+
+/* e: the registry with the new settings. The JSON is printed also if a node does not reload them.
+ */
+static enum err_code report_change(
+	struct setup *s, const json_t *before, struct entry *e, struct err *err)
+{
+	json_auto_t *steps = next_steps(before, json_object_get(e->doc, "settings"));
+	if (!s->o.json)
+		print_settings(json_object_get(e->doc, "settings"));
+	for (size_t i = 0; !s->o.json && i < json_array_size(steps); i++)
+		printf("%s\n", json_string_value(json_array_get(steps, i)));
+	enum err_code rc = settings_await_nodes(s, e, err);
+	if (rc == ERR_OK && s->o.certificate != NULL)
+		rc = trust_root(s, NULL, e, err);
+	bool changed = json_path_int(before, "serial") != json_path_int(e->doc, "settings.serial");
+	if (s->o.json)
+		print_result_json(json_object_get(e->doc, "settings"), changed, steps);
+	else if (rc == ERR_OK && changed)
+		printf("Changed. All nodes have reloaded these settings; pgregentctl status shows "
+		       "their effect.\n");
+	else if (rc == ERR_OK)
+		printf("Not changed. All nodes have reloaded these settings before.\n");
+	return rc;
+}
+
 enum err_code command_set(struct setup *s, struct err *err)
 {
 	AUTO(entry) e = { .doc = NULL };
@@ -330,7 +379,10 @@ enum err_code command_set(struct setup *s, struct err *err)
 		return err->code;
 	json_auto_t *before = json_incref(json_object_get(e.doc, "settings"));
 	if (!changes_anything(&s->o)) {
-		print_settings(before);
+		if (s->o.json)
+			print_result_json(before, false, NULL);
+		else
+			print_settings(before);
 		return ERR_OK;
 	}
 	if (node_lock_ask(&s->node, &e, CMD_SET, s->name, false, warnings, err) != ERR_OK ||
@@ -339,11 +391,5 @@ enum err_code command_set(struct setup *s, struct err *err)
 			ERR_OK)
 		return err->code;
 	print_warnings(warnings);
-	print_settings(json_object_get(e.doc, "settings"));
-	print_next_steps(before, json_object_get(e.doc, "settings"));
-	if (settings_await_nodes(s, &e, err) != ERR_OK ||
-		(s->o.certificate != NULL && trust_root(s, NULL, &e, err) != ERR_OK))
-		return err->code;
-	printf("All nodes have reloaded these settings; pgregentctl status shows their effect.\n");
-	return ERR_OK;
+	return report_change(s, before, &e, err);
 }

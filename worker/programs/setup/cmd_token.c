@@ -5,6 +5,7 @@
 #include "common/core/clock.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
+#include "common/status/status.h"
 #include "worker/programs/etcd/managed/node_lock.h"
 #include "worker/programs/setup/setup.h"
 
@@ -43,6 +44,20 @@ enum err_code token_create(struct setup *s, bool in_dcs, struct buf *out, struct
 	return rc;
 }
 
+static json_t *describe_tokens(json_t *tokens)
+{
+	json_t *rows = json_array(), *entry;
+	const char *id;
+	json_object_foreach(tokens, id, entry)
+	{
+		int64_t expires_us = json_path_int(entry, "expires") * 1000000;
+		json_array_append_new(rows,
+			json_pack("{s:s,s:o,s:b}", "id", id, "expires", status_time(expires_us),
+				"expired", expires_us <= clock_wall_us()));
+	}
+	return rows;
+}
+
 static enum err_code list_tokens(struct setup *s, struct err *err)
 {
 	AUTO(entry) registry = { .doc = NULL };
@@ -51,6 +66,10 @@ static enum err_code list_tokens(struct setup *s, struct err *err)
 	if (registry_change(&s->node, s->registry, DCS_PATIENCE_MS, NULL, NULL, &registry, err) !=
 		ERR_OK)
 		return err->code;
+	if (s->o.json) {
+		print_json(describe_tokens(json_object_get(registry.doc, "tokens")));
+		return ERR_OK;
+	}
 	printf("%-10s%s\n", "ID", "Expires");
 	json_object_foreach(json_object_get(registry.doc, "tokens"), id, entry)
 	{
@@ -91,7 +110,9 @@ static enum err_code revoke_token(struct setup *s, const char *which, struct err
 		token_id(token.secret, r.id);
 	enum err_code rc = registry_change(
 		&s->node, s->registry, DCS_PATIENCE_MS, remove_token, &r, &registry, err);
-	if (rc == ERR_OK)
+	if (rc == ERR_OK && s->o.json)
+		print_json(json_pack("{s:s}", "revoked", r.id));
+	else if (rc == ERR_OK)
 		printf("Revoked: %s\n", r.id);
 	return rc;
 }
@@ -111,6 +132,11 @@ enum err_code command_token(struct setup *s, struct err *err)
 		return lists ? list_tokens(s, err) : revoke_token(s, which, err);
 	if (token_create(s, true, &token, err) != ERR_OK)
 		return err->code;
-	printf("pgregent join %s\n", buf_str(&token));
+	if (s->o.json)
+		print_json(json_pack("{s:s,s:s+,s:I}", "token", buf_str(&token), "command",
+			"pgregent join ", buf_str(&token), "expires_in_s",
+			(json_int_t)s->o.expires_s));
+	else
+		printf("pgregent join %s\n", buf_str(&token));
 	return ERR_OK;
 }

@@ -5,6 +5,7 @@
 
 #include "common/config/sections/fast_failover.h"
 #include "common/config/quantity.h"
+#include "common/config/validate/command_hint.h"
 #include "common/core/str.h"
 #include "worker/programs/setup/setup.h"
 
@@ -116,6 +117,8 @@ static const struct option {
 		"write the files, and do not start the agent" },
 	{ "site", "NAME", LEAVE, TEXT, AT(site), "remove the linked site, not a node" },
 	{ "force", "", LEAVE, FLAG, AT(force), "do not prompt" },
+	{ "format", "FORMAT", TOKEN | NODES | SET, TEXT, AT(format),
+		"the output format (pretty|json)" },
 	{ "config", "FILE", ALL, TEXT, AT(config), "default: /etc/pgregent/pgregent.yml" },
 	{ "dir", "DIR", ALL, TEXT, AT(dir), "all files of the node are below DIR" },
 	{ "help", "", ALL, FLAG, AT(help), "show this help" },
@@ -184,7 +187,9 @@ static enum err_code take_option(
 {
 	const char *word = str_eq(argv[*i], "-h")   ? "--help"
 			   : str_eq(argv[*i], "-c") ? "--config"
-						    : argv[*i];
+			   : str_eq(argv[*i], "-f") && (bit & (TOKEN | NODES | SET)) != 0
+				   ? "--format"
+				   : argv[*i];
 	size_t len = strcspn(word, "=");
 	for (unsigned n = 0; str_starts(word, "--") && n < ARRAY_LEN(known); n++) {
 		const struct option *k = &known[n];
@@ -246,13 +251,28 @@ static enum err_code check_together(const struct options *o, struct err *err)
 	return ERR_OK;
 }
 
+static enum err_code no_such_command(const char *word, struct err *err)
+{
+	struct command_hint hint = { .typed = word };
+	if (str_eq(word, "help") || str_eq(word, "version"))
+		return err_set(err, ERR_INVAL, 0, "%s is no command. Did you mean 'pgregent --%s'?",
+			word, word);
+	command_hint_complete(&hint);
+	/* An unlike word is not shown, because it may be a token. */
+	if (hint.command == NULL)
+		return err_set(err, ERR_INVAL, 0,
+			"the first argument is neither a command nor a file: see pgregent --help");
+	return err_set(err, ERR_INVAL, 0,
+		"%s is neither a command nor a file. Did you mean '%s %s'?", word, hint.program,
+		hint.command);
+}
+
 enum err_code options_read(struct options *o, int argc, char **argv, struct err *err)
 {
 	const struct command *c = argc > 1 ? find_command(argv[1]) : NULL;
 	unsigned words = 0;
 	if (c == NULL)
-		return err_set(err, ERR_INVAL, 0,
-			"the commands are init, join, token, nodes, set, move, leave, authority");
+		return no_such_command(argc > 1 ? argv[1] : "", err);
 	*o = (struct options){ .command = c->name,
 		.port = 5432,
 		.rest_port = 8008,
@@ -269,5 +289,9 @@ enum err_code options_read(struct options *o, int argc, char **argv, struct err 
 				"too many arguments; usage: pgregent %s %s", c->name, c->usage);
 		}
 	}
+	o->json = str_eq(o->format, "json");
+	if (o->format != NULL && !o->json && !str_eq(o->format, "pretty"))
+		return err_set(
+			err, ERR_INVAL, 0, "--format %s: allowed are pretty and json", o->format);
 	return check_together(o, err);
 }

@@ -146,8 +146,18 @@ enum err_code service_foreground(struct setup *s, struct err *err)
 	printf("\n");
 	if (s->o.no_start)
 		return ERR_OK;
+	/* The log of a container is what its first process prints, also on a terminal. */
+	bool on_terminal = isatty(STDERR_FILENO) && getpid() != 1;
+	char log[LIMIT_PATH + 16];
+	snprintf(log, sizeof(log), "%s/agent.log", s->state_dir);
+	if (on_terminal)
+		printf("Its errors appear here, and its whole log is in %s.\n"
+		       "In another terminal, pgregentctl status shows when PostgreSQL is ready.\n",
+			log);
 	fflush(stdout);
 	alive_say(0);
+	if (on_terminal && terminal_log_start(s, log, err) != ERR_OK)
+		return err->code;
 	signal(SIGPIPE, SIG_DFL);
 	execvp(s->program, argv);
 	return err_set(err, ERR_SYS, errno, "could not execute %s", s->program);

@@ -25,6 +25,8 @@ struct options {
 	bool pooler, no_pooler;
 	int64_t memory_mb; /* 0 = not given */
 	int port, rest_port, raft_port;
+	const char *format;
+	bool json; /* --format json */
 	int64_t expires_s;
 	bool help, witness, adopt, restart, replace_certificate, foreground, no_start, force;
 };
@@ -207,6 +209,10 @@ MUST_USE enum err_code service_start(const struct setup *s, bool *out_runs, stru
 MUST_USE enum err_code service_foreground(struct setup *s, struct err *err);
 enum err_code service_disable(const struct setup *s, struct err *err);
 
+/* terminal_log.c. Standard error goes to the file from now on, and only the agent's errors also to
+ * the terminal. */
+MUST_USE enum err_code terminal_log_start(const struct setup *s, const char *path, struct err *err);
+
 /* adopt.c */
 MUST_USE enum err_code adopt_inspect(struct setup *s, struct err *err); /* changes nothing */
 MUST_USE enum err_code adopt_prepare(struct setup *s, struct err *err);
@@ -234,6 +240,7 @@ MUST_USE enum err_code settings_await_nodes(struct setup *s, struct entry *e, st
 /* cmd_token.c. Adds a token to the registry in the DCS, or else to s->registry. */
 MUST_USE enum err_code token_create(struct setup *s, bool in_dcs, struct buf *out, struct err *err);
 /* cmd_nodes.c */
+void print_json(json_t *doc); /* takes it */
 void print_warnings(const json_t *texts);
 json_t *dynamic_configuration(struct setup *s); /* from this node's etcd; NULL = not read */
 void print_connection(struct setup *s, const json_t *registry);
