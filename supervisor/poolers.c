@@ -6,6 +6,7 @@
 #include <signal.h>
 #include <string.h>
 #include <sys/pidfd.h>
+#include <sys/prctl.h>
 #include <sys/resource.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -89,6 +90,9 @@ static const char *prepare_child(void)
 		files.rlim_cur = files.rlim_max;
 		(void)setrlimit(RLIMIT_NOFILE, &files);
 	}
+	/* The worker copies PgBouncer's sockets to a former leader in order to end them. Yama
+	 * allows that only if it is told, and without Yama this call fails. */
+	(void)prctl(PR_SET_PTRACER, getppid(), 0, 0, 0);
 	return fcntl(CHILD_LOCK_FD, F_SETLK, &lock) < 0 ? "pooler.lock" : NULL;
 }
 

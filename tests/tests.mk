@@ -206,11 +206,11 @@ bench-pg-upgrade-faults: deps-install ## each fault in each phase of a major upg
 	@$(MAKE) --no-print-directory SAN=0 all $(DEBS)/pg17.ready
 	@PYTHONDONTWRITEBYTECODE=1 tests/bench/pg_upgrade_faults.py $(if $(PHASES),--phases $(PHASES)) $(if $(FAULTS),--faults $(FAULTS))
 .PHONY: bench-pg-upgrade bench-pg-upgrade-faults
-bench-node-loss: ## each driver's time without writes when the leader's machine of a cluster of init is lost; as root; RUNS=100 VIP=1 POOLER=1 TTL=10 REPLICA=1 HOLDER=1 REST=60 FAST=1500ms ETCD_LEADER=1 DRIVER=libpq PATRONI=5
+bench-node-loss: ## each driver's time without writes when the leader's machine of a cluster of init is lost; as root; RUNS=100 VIP=1 POOLER=1 TTL=10 TIMEOUT=5 REPLICA=1 HOLDER=1 REST=60 FAST=1500ms ETCD_LEADER=1 DRIVER=libpq PATRONI=5
 	@$(MAKE) --no-print-directory SAN=0 $(if $(PGREGENT_BUILD),,all) deps-install
 	@$(MAKE) --no-print-directory -s $(DEBS)/drivers.ready $(if $(PATRONI),$(DEBS)/trixie/usr/bin/patroni)
 	@PYTHONDONTWRITEBYTECODE=1 tests/bench/node_loss.py $(if $(PATRONI),--patroni $(PATRONI)) $(if $(RUNS),--runs $(RUNS)) $(if $(TTL),--ttl $(TTL)) $(if $(REPLICA),--replica) \
-		$(if $(REST),--rest $(REST)) $(if $(VIP),--vip) $(if $(POOLER),--pooler) $(if $(HOLDER),--holder) \
+		$(if $(REST),--rest $(REST)) $(if $(TIMEOUT),--timeout $(TIMEOUT)) $(if $(VIP),--vip) $(if $(POOLER),--pooler) $(if $(HOLDER),--holder) \
 		$(if $(FAST),--fast-failover $(FAST) --no-switchovers) $(if $(ETCD_LEADER),--etcd-leader) $(if $(DRIVER),--driver $(DRIVER))
 .PHONY: bench-node-loss
 bench-restore: deps-install ## a restore of three members beside pgBackRest alone; MEGABYTES=1000

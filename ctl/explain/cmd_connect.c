@@ -113,8 +113,8 @@ static void print_how_to_use(const json_t *connection)
 	const char *name = json_path_str(connection, "host_name");
 	const char *vip = json_path_str(connection, "vip");
 	AUTO(buf) text = BUF_INIT(LIMIT_PATH);
-	buf_adds(
-		&text, "Replace USER and the database postgres, and give the password separately.");
+	buf_adds(&text, "Replace USER and the database postgres, and give the password separately. "
+			"Print the strings again after a node has joined or left.");
 	if (name != NULL)
 		buf_addf(&text, " The name %s must resolve to %s.", name,
 			vip != NULL ? vip : "a load balancer or to the nodes");
@@ -135,8 +135,8 @@ static void print_all(const json_t *connection)
 	if (json_path_int(connection, "timeout_s") != 0)
 		buf_addf(&limit,
 			"A client can wait %lld s for a lost machine. --timeout changes that; keep "
-			"it "
-			"above your longest statement. --driver and --for print one string.",
+			"it above your longest statement. Without it, direct strings let a "
+			"statement wait for any time. --driver and --for print one string.",
 			(long long)json_path_int(connection, "timeout_s"));
 	print_paragraph(0, &limit);
 	for (size_t i = 0; i < json_array_size(strings); i++) {

@@ -3,11 +3,12 @@
 On a fourth host, one client for each driver has an open connection with the printed string; --vip and --pooler are passed to pgregent init.
 With --pooler, as many switchovers as runs follow, in which the errors of each client are counted.
 With --fast-failover each loss waits for the short lease, and with --etcd-leader the lost leader also leads etcd.
-With --pooler and --fast-failover, one more client uses only the pooler of each machine; the slower one of the surviving two counts.
+The strings have their default timeout, or that of --timeout, which is also the deadline of each transaction in pgx.
+With --pooler, one more client uses only the pooler of each machine; the slower one of the surviving two counts.
 With --replica the machine of the etcd leader, a replica, is lost instead, and the primary must keep its leader key.
 With --holder each loss of the leader is followed by that of a replica that holds the virtual IP, whose median must not be longer.
 Root is needed. PGREGENT_BUILD names the directory of the programs. The exit status is 1 if a commit is lost,
-two machines had the virtual IP, a bound after the promotion is missed, or a switchover costs a client of the pooler an error."""
+two machines had the virtual IP, a bound is missed, or a switchover costs a client of the pooler an error."""
 import argparse
 import contextlib
 import datetime
@@ -25,16 +26,22 @@ ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__)
 sys.path.insert(0, os.path.join(ROOT, "tests", "integration", "lib"))
 os.environ.setdefault("PGREGENT_BUILD", "build/release")
 import patroni_node_loss  # noqa: E402
-from features.drivers import PROGRAMS, Client, lost_commits, pgx_deadline_s, printed_strings, running_clients, wait_commits  # noqa: E402
+from features.drivers import PROGRAMS, Client, default_timeout_s, lost_commits, printed_strings, running_clients, wait_commits  # noqa: E402
 from features.one_address import VIP, AddressLog, holders, install_authorities, printed_string  # noqa: E402
 from features.short_lease import is_etcd_leader, short_lease_of, wait_short_lease  # noqa: E402
 from namespaces.machines import CONFIG, STATE, Machine, create_application, etcdctl, leader_key, machines_on_bridge, wait_cluster  # noqa: E402
 from basics.util import remove_tree, wait_until  # noqa: E402
 
-BOUNDS_S = {"first commit after the promotion": 3, "address after the promotion": 0.5}
+SURVIVING = "libpq through a surviving pooler"
+BOUNDS_S = {SURVIVING + ": first commit after the promotion": 3, "address after the promotion": 0.5}
 # A new cluster has work that does not recur, so the measurement at rest begins later.
 SETTLE_S = 30
 HOLDER_LOST = "without writes after the loss of a replica with the address"
+
+
+def longest_wait_s(args: argparse.Namespace) -> float:
+    """With TLS, JDBC can need twice its timeout."""
+    return 2 * args.timeout + 60
 
 
 def cpu_ms(m: Machine, program: str) -> float:
@@ -101,10 +108,12 @@ def lose_machine(machines: list[Machine], args: argparse.Namespace, clients: lis
         wait_until(lambda: len(leader.members()) == 2, 120, "the member key of the replica expires", every=0.5)
         assert leader_key(leader) == key, "the primary has lost its leader key"
     clients = [c for c in clients if c.driver != "libpq " + lost.name]
-    wait_commits(clients, bound=120)
+    wait_commits(clients, bound=longest_wait_s(args))
     result = {}
-    if gaps := [c.longest_gap(start)[0] for c in clients if c.driver not in PROGRAMS]:
-        result["libpq through a surviving pooler: without writes"] = max(gaps)
+    if gaps := [c.longest_gap(start) for c in clients if c.driver not in PROGRAMS]:
+        result[SURVIVING + ": without writes"], resumed = max(gaps)
+        if not replica:
+            result[SURVIVING + ": first commit after the promotion"] = resumed - last_promotion(machines)
     for c in (c for c in clients if c.driver in PROGRAMS):
         result[f"{c.driver}: without writes"], resumed = c.longest_gap(start)
         if not replica:
@@ -117,7 +126,7 @@ def lose_machine(machines: list[Machine], args: argparse.Namespace, clients: lis
     return result
 
 
-def lose_holder(machines: list[Machine], clients: list[Client], addresses: AddressLog) -> dict[str, float]:
+def lose_holder(machines: list[Machine], args: argparse.Namespace, clients: list[Client], addresses: AddressLog) -> dict[str, float]:
     leader = wait_whole_cluster(machines)
     (lost,) = wait_until(lambda: holders(machines), 120, "a member has the address", every=0.2)
     if lost is leader:
@@ -134,7 +143,7 @@ def lose_holder(machines: list[Machine], clients: list[Client], addresses: Addre
     start = time.time()
     lost.power_off()
     clients = [c for c in clients if c.driver in PROGRAMS]
-    wait_commits(clients, bound=120)
+    wait_commits(clients, bound=longest_wait_s(args))
     result = {f"{c.driver}: {HOLDER_LOST}": c.longest_gap(start)[0] for c in clients}
     lost.power_on()
     addresses.watch(lost)
@@ -173,7 +182,7 @@ def summarize(results: list[dict[str, float]]) -> bool:
         times = sorted(result[name] for result in results if name in result)
         p50, p99 = (times[math.ceil(len(times) * share) - 1] for share in (0.5, 0.99))
         print(f"{name}, {len(times)} runs: min {times[0]:.2f} s, p50 {p50:.2f} s, p99 {p99:.2f} s, max {times[-1]:.2f} s")
-        within = within and times[-1] <= BOUNDS_S.get(name.split(": ")[-1], math.inf)
+        within = within and times[-1] <= BOUNDS_S.get(name, math.inf)
     return within
 
 
@@ -181,6 +190,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--runs", type=int, default=100)
     parser.add_argument("--ttl", type=int, help="instead of the one that init sets")
+    parser.add_argument("--timeout", type=int, metavar="SECONDS", help="for pgregentctl connect")
     parser.add_argument("--replica", action="store_true")
     parser.add_argument("--holder", action="store_true", help="implies --vip and --pooler")
     parser.add_argument("--vip", action="store_true")
@@ -214,18 +224,16 @@ def main() -> int:
             print_cost_at_rest(machines, leader, args.rest)
         if args.ttl:
             leader.ok("pgregentctl", "edit-config", "--force", "--set", f"ttl={args.ttl}")
-        # With fast_failover the string has that time instead.
-        if args.ttl and not args.fast_failover:
-            wait_until(lambda: f"tcp_user_timeout={args.ttl * 375}&" in printed_string(leader), 30, "the string has the new ttl")
-        strings = {driver: text for driver, text in printed_strings(leader).items() if args.driver in (None, driver)}
+        strings = {driver: text for driver, text in printed_strings(leader, args.timeout).items() if args.driver in (None, driver)}
+        args.timeout = args.timeout or default_timeout_s(leader)
         for driver in [args.driver] if args.driver else PROGRAMS:
             print(f"{driver}: {strings.get(driver, 'not measured, because it has no string for this cluster')}")
-        if args.pooler and args.fast_failover:
-            strings |= strings_for_each_pooler(machines, printed_string(leader))
-        with running_clients(strings, leader.disk + STATE, pgx_deadline_s(leader)) as clients:
+        if args.pooler:
+            strings |= strings_for_each_pooler(machines, printed_string(leader, "--timeout", str(args.timeout)))
+        with running_clients(strings, leader.disk + STATE, args.timeout) as clients:
             for run in range(args.runs):
                 results.append(lose_machine(machines, args, clients, addresses))
-                results[-1] |= lose_holder(machines, clients, addresses) if args.holder else {}
+                results[-1] |= lose_holder(machines, args, clients, addresses) if args.holder else {}
                 print(f"run {run + 1}: " + ", ".join(f"{name} {seconds:.2f} s" for name, seconds in results[-1].items()), flush=True)
             within = summarize(results) and holder_costs_no_more(results)
             if args.pooler and not args.no_switchovers:

@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/config/connection.h"
 #include "common/config/params.h"
 #include "common/config/value.h"
 #include "common/core/buf.h"
@@ -15,7 +16,6 @@
 #include "common/core/str.h"
 #include "common/ext/json.h"
 #include "common/model/defaults.h"
-#include "common/model/short_lease.h"
 #include "worker/pooler/lookup.h"
 #include "worker/pooler/parts.h"
 #include "worker/postgres/config/file_text.h"
@@ -45,6 +45,7 @@ static const char *const defaults[][2] = {
 	{ "log_disconnections", "0" },
 	{ "log_stats", "0" },
 	{ "tcp_keepalive", "1" },
+	{ "tcp_keepidle", DEFAULT_AS_TEXT(KEEPALIVE_IDLE_S) },
 	{ "tcp_keepintvl", "1" },
 };
 
@@ -102,39 +103,30 @@ static void add_tls(const struct pool *pool, struct buf *out)
 	add_setting(out, "server_tls_key_file", set->sslkey);
 }
 
-/* Connections to a lost node occupy the pool until TCP gives up, which must come before the
- * promotion of the next leader. */
-static int64_t lost_peer_ms(const struct pool *pool)
-{
-	const struct settings *set = &pool->pooler->g->set;
-	int64_t timeout_ms = set->ttl_ms * 2 / 3;
-	/* The kernel counts from its first retransmission, which takes about the lease's margin. */
-	if (set->fast_failover_ms != 0 && short_lease_usable_ms(set->fast_failover_ms) < timeout_ms)
-		timeout_ms = short_lease_usable_ms(set->fast_failover_ms);
-	return timeout_ms;
-}
-
-static void add_timeouts(const struct pool *pool, struct buf *out)
-{
-	long long timeout_ms = lost_peer_ms(pool);
-	buf_addf(out, "tcp_user_timeout = %lld\ntcp_keepidle = %lld\n", timeout_ms,
-		timeout_ms / 2000 + 1);
-}
-
-/* The server needs the same limits. Otherwise the open transactions of a pooler whose machine is
- * lost keep their locks for up to two hours. These are plain SET commands, because a query could
- * run an operator of the database's owner as the pooler's role. */
+/* These end the sessions of a lost pooler where no agent does. They are plain SET commands, because
+ * a query could run an operator of the database's owner as the pooler's role. */
 static void add_server_timeouts(const struct pool *pool, struct buf *out)
 {
-	long long timeout_ms = lost_peer_ms(pool), half_s = timeout_ms / 2000 + 1;
 	int32_t major = pool->pooler->pg->major;
 	buf_addf(out,
-		" connect_query='SET tcp_keepalives_idle = %lld; SET tcp_keepalives_interval = 1; "
-		"SET tcp_keepalives_count = %lld",
-		half_s, half_s);
+		"SET tcp_keepalives_idle = %d; SET tcp_keepalives_interval = 1; "
+		"SET tcp_keepalives_count = %d",
+		KEEPALIVE_IDLE_S, KEEPALIVE_COUNT);
 	if (major == 0 || major >= 12)
-		buf_addf(out, "; SET tcp_user_timeout = %lld", timeout_ms);
-	buf_adds(out, "'");
+		buf_addf(out, "; SET tcp_user_timeout = %d", CONNECTION_TIMEOUT_S * 1000);
+}
+
+/* Linux applies tcp_user_timeout also to a healthy peer that does not read, so it must be long.
+ * The reset query of session pooling is DISCARD ALL spelled out, because no SET can follow that. */
+static void add_timeouts(const struct pool *pool, struct buf *out)
+{
+	buf_addf(out, "tcp_user_timeout = %d\n", CONNECTION_TIMEOUT_S * 1000);
+	buf_adds(out,
+		"server_reset_query = CLOSE ALL; SET SESSION AUTHORIZATION DEFAULT; RESET ALL; "
+		"DEALLOCATE ALL; UNLISTEN *; SELECT pg_catalog.pg_advisory_unlock_all(); "
+		"DISCARD PLANS; DISCARD TEMP; DISCARD SEQUENCES; ");
+	add_server_timeouts(pool, out);
+	buf_adds(out, "\n");
 }
 
 static bool is_plain_name(const char *name)
@@ -150,7 +142,9 @@ static void add_database(const struct pool *pool, const char *name, struct buf *
 	const struct pool_server *server = &pool->route.server;
 	buf_addf(out, "\n%s = host=%s port=%s auth_user=", name, server->host, server->port);
 	buf_add_quoted(out, '\'', pool->pooler->set.user);
+	buf_adds(out, " connect_query='");
 	add_server_timeouts(pool, out);
+	buf_adds(out, "'");
 }
 
 /* template1 has no auth_user: even a failed login would leave a connection to it, which blocks

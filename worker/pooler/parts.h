@@ -4,6 +4,11 @@
 
 #define COUNT_MS 5000 /* between two counts of a pool's clients, which also show that it lives */
 
+/* Both ends of a pooler's connections probe after so many idle seconds, and then every second, so
+ * that silent_peers() has evidence. They give up only after CONNECTION_TIMEOUT_S. */
+#define KEEPALIVE_IDLE_S 2
+#define KEEPALIVE_COUNT	 63
+
 /* route.c */
 void route_init(struct pool *pool);
 void route_choose(struct pool *pool);  /* the cluster or the notices have changed */
@@ -29,6 +34,20 @@ void pool_pause_step(struct co *co);
 void pool_reload_step(struct co *co);
 void pool_resume_step(struct co *co);
 void pool_sample_step(struct co *co);
+void pool_end_old_step(struct co *co);
+const char *console_cell(const PGresult *rows, int row, const char *column); /* "" = none */
+
+/* old_connections.c. servers: the result of SHOW SERVERS. */
+void old_connections_end(struct pool *pool, const PGresult *servers);
+
+/* lost_poolers.c */
+void lost_poolers_start(struct pooler *pl);
+
+/* silent_peers.c. Of the TCP connections with these ports (0 = any), the peers that have left
+ * packets unanswered, and have sent nothing on any of those connections within the limit. Returns a
+ * new object with their addresses as keys, or NULL if the kernel does not tell. */
+json_t *silent_peers(struct pooler *pl, int local_port, int peer_port);
+int64_t silent_peers_limit_ms(const struct settings *set);
 
 /* ini.c. A mark has two parts: one for what only a restart of PgBouncer changes, and one for the
  * whole configuration. */

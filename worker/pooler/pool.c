@@ -122,6 +122,7 @@ static void record_server(struct pool *pool)
 		event(pool->pooler->g, EVENT_POOLER_MOVED, .pool = pool_name(pool->kind),
 			.member = server->member);
 	memcpy(pool->leads_to, server->member, sizeof(pool->leads_to));
+	memcpy(pool->old.member, server->member, sizeof(pool->old.member));
 }
 
 /* ---- the choice of the next step ---- */
@@ -161,7 +162,7 @@ static co_fn next_step(struct pool *pool, int64_t now_ms)
 	if (!pool->route.known)
 		return NULL;
 	ini_mark(pool, pool->wanted);
-	if (ini_needs_restart(pool->loaded, pool->wanted))
+	if (ini_needs_restart(pool->loaded, pool->wanted) || pool->old.needs_restart)
 		return pool_stop_step;
 	bool reloads =
 		pool->route.usable && (pool->reload_due || !str_eq(pool->loaded, pool->wanted));
@@ -169,6 +170,8 @@ static co_fn next_step(struct pool *pool, int64_t now_ms)
 		return pool_pause_step;
 	if (reloads)
 		return pool_reload_step;
+	if (pool->old.look_ms != 0 && now_ms >= pool->old.look_ms)
+		return pool_end_old_step;
 	/* A notice is also withdrawn when its server has stopped, which the check may not have
 	 * found yet. A login to that server would fail, and PgBouncer would disconnect clients. */
 	if (paused && !pool_must_wait(pool) && !pool->route.in_doubt)
@@ -190,6 +193,8 @@ static int64_t idle_ms(const struct pool *pool, int64_t now_ms)
 		return COUNT_MS;
 	if (sample_wanted(pool))
 		return SAMPLE_MS;
+	if (pool->old.look_ms != 0)
+		return PAUSE_MS / 10;
 	return pool->process.paused_until_ms != 0 ? PAUSE_MS / 10
 						  : pool->counted_ms + COUNT_MS - now_ms;
 }

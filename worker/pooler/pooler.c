@@ -14,6 +14,7 @@ static void activate(struct pooler *pl)
 		session_check_init(pool);
 		pool_start(pool);
 	}
+	lost_poolers_start(pl);
 }
 
 void pooler_configure(struct pooler *pl)

@@ -6,6 +6,9 @@
  *   pool.c       chooses the next step that brings one PgBouncer into the state that follows
  *   steps.c      carries out that step, through the supervisor and PgBouncer's admin console
  *   session_check.c  opens a session through the TCP port, as a client would
+ *   old_connections.c  ends PgBouncer's connections to a former leader or a lost replica
+ *   lost_poolers.c  ends the local server's sessions from the pooler of a lost machine
+ *   silent_peers.c  asks the kernel which machines do not respond
  *   ini.c        writes PgBouncer's files
  *   hba_rules.c  translates pg_hba for PgBouncer
  *   limits.c     shares max_connections among the poolers and the databases
@@ -103,6 +106,12 @@ struct pool {
 	int64_t data_id; /* of the last restore, as it is in those marks */
 	char leads_to[LIMIT_NAME];
 	json_t *good_parameters, *bad_parameters; /* the last that it accepted, and refused */
+	struct pool_old_connections {
+		int64_t look_ms;	 /* when they are listed next; 0 = there are none */
+		bool leader_changed;	 /* all of them lead to a former leader */
+		char member[LIMIT_NAME]; /* the server in the loaded file; "" = not known */
+		bool needs_restart;	 /* nothing else can end them */
+	} old;
 	struct pool_step {
 		struct co co;
 		struct pool *pool;
@@ -141,6 +150,14 @@ struct pooler {
 		int64_t until_ms;
 	} waiters[NOTICES_MAX];
 	struct loop_timer notice_timer;
+
+	struct lost_poolers {
+		struct co co;
+		struct pooler *pooler;
+		struct pgc conn;
+		bool has_failed;
+	} lost;
+	bool cannot_see_sockets; /* that has been logged */
 
 	struct hold *hold;	     /* hold.c; made at its first use */
 	struct auth_role *auth_role; /* auth_role.c; the same */

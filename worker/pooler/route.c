@@ -9,6 +9,7 @@
 #include "common/core/utf8.h"
 #include "common/ext/json.h"
 #include "common/model/commit_module.h"
+#include "common/model/defaults.h"
 #include "common/model/session_options.h"
 #include "worker/pooler/lookup.h"
 #include "worker/pooler/parts.h"
@@ -24,6 +25,12 @@
 #define LATE_LOGIN_MS  250
 #define SHUN_MS	       5000  /* a replica that failed a check is not tried again before that */
 #define UNFIT_MS       10000 /* every replica stops streaming for a moment when the leader changes */
+
+/* The server's probes on this connection show when this machine is lost; see lost_poolers.c. */
+#define CHECK_OPTIONS                                                                              \
+	SESSION_OPTIONS " -c tcp_keepalives_idle=" DEFAULT_AS_TEXT(                                \
+		KEEPALIVE_IDLE_S) " -c tcp_keepalives_interval=1 -c "                              \
+				  "tcp_keepalives_count=" DEFAULT_AS_TEXT(KEEPALIVE_COUNT)
 
 #define CHECK_SQL                                                                                  \
 	"SELECT pg_catalog.pg_is_in_recovery(),"                                                   \
@@ -445,7 +452,7 @@ static bool set_parameters(struct pool *pool)
 		{ "user", set->user }, { "password", set->password },
 		{ "dbname", pool->pooler->pg->database }, { "sslmode", set->sslmode },
 		{ "sslrootcert", set->sslrootcert }, { "sslcert", set->sslcert },
-		{ "sslkey", set->sslkey }, { "options", SESSION_OPTIONS },
+		{ "sslkey", set->sslkey }, { "options", CHECK_OPTIONS },
 		{ "gssencmode", "disable" }, { "application_name", "pgregent pooler check" } };
 	struct pgc_params params = { .count = 0 };
 	bool ok = true;

@@ -65,7 +65,7 @@ static void address_console(struct pool *pool)
 	pgc_params_done(&params);
 }
 
-static const char *cell(const PGresult *rows, int row, const char *column)
+const char *console_cell(const PGresult *rows, int row, const char *column)
 {
 	int number = PQfnumber(rows, column);
 	return number >= 0 ? PQgetvalue(rows, row, number) : "";
@@ -75,8 +75,8 @@ static int sum_of(const PGresult *rows, const char *column)
 {
 	int sum = 0;
 	for (int row = 0; row < PQntuples(rows); row++) {
-		if (!str_eq(cell(rows, row, "database"), "pgbouncer"))
-			sum += number_of(cell(rows, row, column));
+		if (!str_eq(console_cell(rows, row, "database"), "pgbouncer"))
+			sum += number_of(console_cell(rows, row, column));
 	}
 	return sum;
 }
@@ -84,8 +84,8 @@ static int sum_of(const PGresult *rows, const char *column)
 static const char *config_value(const PGresult *rows, const char *name)
 {
 	for (int row = 0; row < PQntuples(rows); row++) {
-		if (str_eq(cell(rows, row, "key"), name))
-			return cell(rows, row, "value");
+		if (str_eq(console_cell(rows, row, "key"), name))
+			return console_cell(rows, row, "value");
 	}
 	return "";
 }
@@ -94,13 +94,14 @@ static struct pool_queue longest_queue(const PGresult *rows)
 {
 	struct pool_queue queue = { .longest_s = 0 };
 	for (int row = 0; row < PQntuples(rows); row++) {
-		if (number_of(cell(rows, row, "maxwait")) <= queue.longest_s)
+		if (number_of(console_cell(rows, row, "maxwait")) <= queue.longest_s)
 			continue;
-		queue.longest_s = number_of(cell(rows, row, "maxwait"));
-		queue.waiting = number_of(cell(rows, row, "cl_waiting"));
-		queue.busy_servers = number_of(cell(rows, row, "sv_active"));
-		utf8_copy(queue.database, sizeof(queue.database), cell(rows, row, "database"));
-		utf8_copy(queue.role, sizeof(queue.role), cell(rows, row, "user"));
+		queue.longest_s = number_of(console_cell(rows, row, "maxwait"));
+		queue.waiting = number_of(console_cell(rows, row, "cl_waiting"));
+		queue.busy_servers = number_of(console_cell(rows, row, "sv_active"));
+		utf8_copy(queue.database, sizeof(queue.database),
+			console_cell(rows, row, "database"));
+		utf8_copy(queue.role, sizeof(queue.role), console_cell(rows, row, "user"));
 	}
 	return queue;
 }
@@ -124,11 +125,11 @@ static void take_sample(struct pool *pool, const PGresult *rows)
 	bool stays = pool_notice_of(pool) != NULL;
 	json_array_clear(pool->backends);
 	for (int row = 0; !sessions && row < PQntuples(rows); row++) {
-		if (stays || str_eq(cell(rows, row, "close_needed"), "1"))
-			json_array_append_new(
-				pool->backends, json_pack("{s:i,s:s}", "pid",
-							number_of(cell(rows, row, "remote_pid")),
-							"user", cell(rows, row, "user")));
+		if (stays || str_eq(console_cell(rows, row, "close_needed"), "1"))
+			json_array_append_new(pool->backends,
+				json_pack("{s:i,s:s}", "pid",
+					number_of(console_cell(rows, row, "remote_pid")), "user",
+					console_cell(rows, row, "user")));
 	}
 	pool->sampled_ms = clock_boot_ms();
 }
@@ -226,6 +227,7 @@ void pool_inspect_step(struct co *co)
 			    number_of(pool_size(pool, text));
 	pool->version = pool->admin.server_version;
 	pool->inspected = true;
+	pool->old = (struct pool_old_connections){ .look_ms = clock_boot_ms() };
 	if (pool->failure[0] != '\0')
 		turn_want(pool->pooler->g, "pooler");
 	pool->failure[0] = '\0';
@@ -239,8 +241,9 @@ static void take_holder(struct pool *pool, const PGresult *rows)
 	json_auto_t *counts = json_object();
 	holder->count = 0;
 	for (int row = 0; row < PQntuples(rows); row++) {
-		const char *role = cell(rows, row, "user"), *database = cell(rows, row, "database");
-		const char *address = cell(rows, row, "addr");
+		const char *role = console_cell(rows, row, "user"),
+			   *database = console_cell(rows, row, "database");
+		const char *address = console_cell(rows, row, "addr");
 		char key[4 * LIMIT_NAME];
 		snprintf(key, sizeof(key), "%.64s\n%.64s\n%.64s", role, database, address);
 		int count = (int)json_integer_value(json_object_get(counts, key)) + 1;
@@ -321,6 +324,7 @@ static void take_reload_result(struct pool *pool, const char *loaded)
 {
 	json_t *parameters = json_object_get(pool->pooler->set.section, "parameters");
 	memcpy(pool->loaded, pool->wanted, sizeof(pool->loaded));
+	pool->old.look_ms = clock_boot_ms();
 	if (str_eq(loaded, pool->wanted))
 		return;
 	json_decref(pool->bad_parameters);
@@ -341,6 +345,11 @@ void pool_reload_step(struct co *co)
 	if (!pool_wanted(pool))
 		CO_RETURN(co, true, "not wanted");
 	pool->reload_due = false;
+	/* A former standby leader keeps running, and its statements may finish. */
+	pool->old.leader_changed = pool->kind == POOL_WRITE && pool->old.member[0] != '\0' &&
+				   !str_eq(pool->old.member, pool->route.server.member) &&
+				   !pool->pooler->g->set.standby_cluster;
+	memcpy(pool->old.member, pool->route.server.member, sizeof(pool->old.member));
 	ini_mark(pool, pool->wanted);
 	if (ini_write(pool, &err) != ERR_OK) {
 		pool_retry_later(pool, err.text);
@@ -386,5 +395,16 @@ void pool_sample_step(struct co *co)
 	take_sample(pool, co->res);
 	pool->sampled_serial = step->notice_serial;
 	notices_progress(pool->pooler);
+	CO_END(co);
+}
+
+void pool_end_old_step(struct co *co)
+{
+	STEP(co);
+	CO_BEGIN(co);
+	command(step, "SHOW SERVERS");
+	CO_WAIT(co);
+	REQUIRE_RESPONSE(co);
+	old_connections_end(pool, co->res);
 	CO_END(co);
 }

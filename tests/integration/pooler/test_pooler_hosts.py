@@ -1,4 +1,4 @@
-"""Poolers on three hosts in network namespaces: a switchover, a node that is cut from the leader, and a power cut of the leader."""
+"""Poolers on three hosts in network namespaces: a switchover, a cut, lost machines, and statements that wait on a healthy server."""
 import os
 import subprocess
 import sys
@@ -12,7 +12,8 @@ from network.hosts import UNSHARE  # noqa: E402
 
 
 @pytest.mark.root
-def test_pooler_on_three_hosts(work):
+@pytest.mark.parametrize("story", ["faults", "healthy_work", "old_kernel"])
+def test_pooler_on_three_hosts(work, story):
     program = os.path.join(os.path.dirname(os.path.abspath(__file__)), "on_three_hosts.py")
-    result = subprocess.run([*UNSHARE, sys.executable, "-B", program, work], capture_output=True, text=True, timeout=600)
+    result = subprocess.run([*UNSHARE, sys.executable, "-B", program, work, story], capture_output=True, text=True, timeout=600)
     assert result.returncode == 0, result.stdout + result.stderr

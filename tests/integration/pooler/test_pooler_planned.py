@@ -181,6 +181,12 @@ def test_pooler_read_port_avoids_an_old_replica_without_a_leader(build):
 def test_pooler_does_not_wait_for_sessions(build):
     cluster = build(n=2, section={"parameters": {"pool_mode": "session"}, "drain_timeout": 60})
     old, new = cluster.members
+    # The next client of a server connection inherits nothing, and the server still notices a lost pooler.
+    changes = "SET search_path = ''; CREATE TEMP TABLE left_over (); PREPARE p AS SELECT; SELECT pg_advisory_lock(1)"
+    ((pid,),) = ask_once(new.write_port, changes + "; SELECT pg_backend_pid()")
+    state = ("SELECT pg_backend_pid(), current_schema(), to_regclass('left_over'), (SELECT count(*) FROM pg_prepared_statements),"
+             " (SELECT count(*) FROM pg_locks WHERE locktype = 'advisory'), current_setting('tcp_keepalives_idle')")
+    wait_until(lambda: ask_once(new.write_port, state) == [(pid, "public", None, 0, 0, "2")], 30, lambda: ask_once(new.write_port, state))
     session = connect(new.write_port)
     ask(session, "BEGIN; SET application_name = 'kept'")
     assert switch_over(cluster)[0] == 200

@@ -1,4 +1,5 @@
 """The strings of pgregentctl connect with the real drivers, on a fourth host. make bench-node-loss measures the times."""
+import contextlib
 import os
 import re
 import time
@@ -7,7 +8,7 @@ import pytest
 
 from basics.pki import openssl
 from basics.util import wait_until
-from features.drivers import BUILT, PROGRAMS, lost_commits, pgx_deadline_s, printed_strings, running_clients, wait_commits
+from features.drivers import BUILT, PROGRAMS, lost_commits, printed_strings, running_clients, wait_commits
 from features.one_address import VIP, install_authorities, wait_holder
 from namespaces.machines import STATE, create_application, machines_on_bridge, wait_cluster, wait_voters
 from namespaces.own_network import ip
@@ -18,6 +19,8 @@ UNTRUSTED = {"libpq": "certificate verify failed", "jdbc": "PKIX path", "pgx": "
              "node-postgres": "UNABLE_TO_VERIFY_LEAF_SIGNATURE|SELF_SIGNED_CERT_IN_CHAIN"}
 # JDBC prepares a statement on the server at its fifth execution, which PgBouncer 1.18 could not serve.
 COMMITS = 20
+# With the default, JDBC would wait for the lost machine for over two minutes.
+TIMEOUT_S = 8
 
 
 @pytest.fixture
@@ -33,18 +36,25 @@ def machines(work):
 def strings_after_set(leader, vip):
     """Only a cluster without a virtual IP prints the strings with all nodes. They stay valid when it gets one."""
     leader.ok("pgregent", "set", "--vip", vip)
-    return wait_until(lambda: ("node-postgres" in (strings := printed_strings(leader))) == (vip != "none") and strings, 30,
+    return wait_until(lambda: ("node-postgres" in (strings := printed_strings(leader, TIMEOUT_S))) == (vip != "none") and strings, 30,
                       lambda: f"the strings for --vip {vip}: {printed_strings(leader)}", every=0.5)
 
 
-def check_other_authority_is_refused(strings, work, deadline_s):
+def check_other_authority_is_refused(strings, work):
     openssl("req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj", "/CN=other", "-keyout", work + "/other.key",
             "-out", work + "/postgres-ca.crt")
-    with running_clients(strings, work, deadline_s) as clients:
+    with running_clients(strings, work, TIMEOUT_S) as clients:
         for c in clients:
             wait_until(lambda: c.commits or re.search(UNTRUSTED[c.driver], " ".join(c.errors)), 60, lambda: f"a refusal of the certificate by {c}")
             c.stop()
             assert not c.commits, c
+
+
+def check_reads_reach_a_replica(strings, trusted):
+    with running_clients(strings, trusted, TIMEOUT_S) as clients:
+        for c in clients:
+            wait_until(lambda: "read-only transaction" in " ".join(c.errors), 60, lambda: f"a replica refuses the INSERT of {c}")
+            c.stop()
 
 
 def switch_over(leader, successor):
@@ -65,12 +75,15 @@ def test_each_driver_survives_the_loss_of_the_leader(machines, work, vip, pooler
     assert to_vip.keys() == PROGRAMS.keys() and to_all_nodes.keys() == PROGRAMS.keys() - {"node-postgres"}
     assert all(("6432" in string) == pooler for string in [*to_vip.values(), *to_all_nodes.values()])
     wait_holder(machines, first, vip)
-    deadline_s, trusted = pgx_deadline_s(first), second.disk + STATE
+    trusted, reading, direct = second.disk + STATE, printed_strings(first, use="read"), printed_strings(first, TIMEOUT_S, "direct")
+    assert ("node-postgres" in reading, "node-postgres" in direct) == (pooler, not pooler)
+    assert all("6433" in string for string in reading.values()) == pooler and not any("643" in string for string in direct.values())
+    check_reads_reach_a_replica(reading, trusted)
 
-    with running_clients(to_all_nodes, trusted, deadline_s) as some, running_clients(to_vip, trusted, deadline_s) as others:
-        clients = some + others
+    with contextlib.ExitStack() as stack:
+        clients = [c for strings in (to_all_nodes, to_vip) for c in stack.enter_context(running_clients(strings, trusted, TIMEOUT_S))]
         wait_commits(clients, COMMITS)
-        check_other_authority_is_refused(to_vip, work, deadline_s)
+        check_other_authority_is_refused(to_vip, work)
         if pooler:
             for leader, successor in ((first, second), (second, first)):
                 switch_over(leader, successor)
@@ -78,6 +91,13 @@ def test_each_driver_survives_the_loss_of_the_leader(machines, work, vip, pooler
                 wait_cluster(machines, "Quorum Standby")
         # Whether a busy machine reaches a timeout of the string is a matter of time, which the benchmark judges.
         assert [(c, e) for c in clients for e in c.errors if not re.search("timeout|timed out|deadline exceeded", e)] == []
+
+        # Without a pooler, the direct strings are those of the application.
+        if pooler:
+            clients += stack.enter_context(running_clients(direct, trusted, TIMEOUT_S))
+            wait_commits(clients)
+        else:
+            assert direct == to_vip
 
         # This machine has the leader, the virtual IP and each open connection, and is the first host of each list.
         lost_at = time.time()

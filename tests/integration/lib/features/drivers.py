@@ -27,16 +27,15 @@ PROGRAMS = {
 FIRST_NUMBERS = itertools.count(0, 10 ** 9)
 
 
-def printed_strings(m: Machine) -> dict[str, str]:
+def printed_strings(m: Machine, timeout_s: int | None = None, use: str = "application") -> dict[str, str]:
     """For each driver that is called tested and has a string for this cluster. Only USER is replaced."""
-    entries = json.loads(m.ok("pgregentctl", "connect", "--format", "json"))["strings"]
+    entries = json.loads(m.ok("pgregentctl", "connect", "--format", "json", *["--timeout", str(timeout_s)] * bool(timeout_s)))["strings"]
     assert {e["driver"] for e in entries if e["tested"]} == PROGRAMS.keys()
-    return {e["driver"]: e["string"].replace("USER", "app") for e in entries if e["tested"] and e["string"]}
+    return {e["driver"]: e[use].replace("USER", "app") for e in entries if e["tested"] and e[use]}
 
 
-def pgx_deadline_s(m: Machine) -> float:
-    """The one that docs/reference/connect.md recommends."""
-    return int(re.search(r"^ttl: (\d+)", m.ok("pgregentctl", "show-config"), re.M).group(1)) * 3 / 4
+def default_timeout_s(m: Machine) -> int:
+    return json.loads(m.ok("pgregentctl", "connect", "--format", "json"))["timeout_s"]
 
 
 class Client:
