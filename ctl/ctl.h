@@ -215,6 +215,7 @@ void cmd_upgrade(struct ctl *c, const struct args *a);
 void cmd_demote_cluster(struct ctl *c, const struct args *a);
 void cmd_promote_cluster(struct ctl *c, const struct args *a);
 void cmd_ui(struct ctl *c, const struct args *a);
+void cmd_test_notify(struct ctl *c, const struct args *a);
 void cmd_generate(struct ctl *c, const struct args *a);
 void cmd_health(struct ctl *c, const struct args *a);
 void cmd_status(struct ctl *c, const struct args *a);

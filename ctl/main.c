@@ -207,6 +207,7 @@ static const struct opt status_opts[] = { GROUP, JSON_FORMAT,
 static const struct opt events_opts[] = { GROUP, JSON_FORMAT,
 	{ 0, "since", NULL, true, NULL, "An age such as 15m, 2h or 3d, or a time" }, HELP, END };
 static const struct opt doctor_opts[] = { GROUP, JSON_FORMAT, HELP, END };
+static const struct opt test_notify_opts[] = { JSON_FORMAT, HELP, END };
 static const struct opt report_opts[] = { GROUP,
 	{ 'o', "output", NULL, true, NULL, "Name of the archive; it must not exist" }, HELP, END };
 static const struct opt promote_opts[] = { GROUP, FORCE, HELP, END };
@@ -235,6 +236,8 @@ static const struct command commands[] = {
 		doctor_opts, 0, 1, cmd_doctor, CMD_NONE },
 	{ "ui", "[CLUSTER_NAME]", "Print a link that logs a browser in to the web page", ui_opts, 0,
 		1, cmd_ui, CMD_NONE },
+	{ "test-notify", "[CLUSTER_NAME]", "Send a test notification from this node",
+		test_notify_opts, 0, 1, cmd_test_notify, CMD_NONE },
 	HEADING("Use the database"),
 	{ "psql", "[CLUSTER_NAME] [-- PSQL_ARGUMENTS]", "Open psql on the leader, as the superuser",
 		psql_opts, 0, ARGS_WORDS_MAX, cmd_psql, CMD_NONE },

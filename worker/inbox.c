@@ -91,10 +91,21 @@ static void on_message(struct ipc_msg *m, void *arg)
 	}
 }
 
+static bool test_notify_request(struct worker *w, const struct ipc_msg *m)
+{
+	const struct msg_api_req *request = m->payload;
+	if (m->type != MSG_API_REQ || m->id == 0 || request->kind != API_TEST_NOTIFY)
+		return false;
+	json_auto_t *status = report_standing_status(&w->explain);
+	notify_test(&w->notify, m->id, status);
+	return true;
+}
+
 static void on_request(const struct ipc_msg *m, void *arg)
 {
 	struct worker *w = arg;
-	if (!report_request(&w->explain, m) && !checks_request(&w->checks, m))
+	if (!test_notify_request(w, m) && !report_request(&w->explain, m) &&
+		!checks_request(&w->checks, m))
 		requests_message(&w->requests, m);
 }
 
@@ -212,6 +223,7 @@ static void on_applied(void *arg)
 	requests_settings(&w->requests);
 	pooler_configure(&w->pooler);
 	vip_configure(&w->vip);
+	notify_configure(&w->notify);
 	citus_reconfigure(w->server.citus);
 }
 
@@ -229,9 +241,9 @@ static const struct config_events config_events = { .applied = on_applied,
 
 static const struct requests_events requests_events = { .reload = on_reload };
 
-/* ---- the pooler ---- */
+/* ---- the pooler and the notifications ---- */
 
-static void on_pooler_response(uint64_t id, unsigned status, const char *json, void *arg)
+static void on_json_response(uint64_t id, unsigned status, const char *json, void *arg)
 {
 	struct worker *w = arg;
 	requests_answer(&w->requests, id, status, API_JSON, json);
@@ -269,6 +281,18 @@ enum err_code inbox_open_citus(struct worker *w, struct err *err)
 	return citus_start(&w->server.citus, &setup, err);
 }
 
+static void open_notify(struct worker *w)
+{
+	w->notify.g = &w->g;
+	w->notify.store = &w->store;
+	w->notify.host = &w->server.host;
+	w->notify.respond = on_json_response;
+	w->notify.arg = w;
+	w->explain.notify = &w->notify;
+	w->publish.told = &w->notify.published;
+	w->publish.verdict = &w->explain.verdict.summary;
+}
+
 void inbox_open(struct worker *w)
 {
 	w->g.mem = &w->mem;
@@ -286,7 +310,7 @@ void inbox_open(struct worker *w)
 	w->pooler = (struct pooler){ .g = &w->g,
 		.store = &w->store,
 		.pg = &w->server.pg,
-		.respond = on_pooler_response,
+		.respond = on_json_response,
 		.arg = w };
 	w->server.pooler = &w->pooler;
 	w->fast_failover = (struct fast_failover){ .g = &w->g,
@@ -330,4 +354,5 @@ void inbox_open(struct worker *w)
 		.etcd_nodes = &w->etcd_nodes,
 		.fast_failover = &w->fast_failover,
 		.view = &w->view };
+	open_notify(w);
 }

@@ -15,6 +15,7 @@
 #include "common/core/log.h"
 #include "common/core/signals.h"
 #include "common/core/str.h"
+#include "worker/oneshot/deliver.h"
 #include "worker/oneshot/oneshot.h"
 #include "worker/server/backup/archive_check.h"
 #include "worker/server/backup/backup.h"
@@ -53,6 +54,15 @@ static bool primary_serves(const struct server *srv)
 	       srv->task == TASK_NONE;
 }
 
+static void assess_and_notify(struct worker *w)
+{
+	json_auto_t *status = verdict_follow(&w->explain);
+	if (w->requests.upgrade_id != 0)
+		notify_interrupt(&w->notify);
+	else if (status != NULL && !w->shutdown_asked)
+		notify_follow(&w->notify, status);
+}
+
 static void after_turn(struct loop *l, void *arg)
 {
 	struct worker *w = arg;
@@ -89,6 +99,7 @@ static void after_turn(struct loop *l, void *arg)
 	vip_check_follow(&w->vip_check, &w->server, vip_seen_from_outside(&w->vip), explain_checked,
 		&w->explain);
 	citus_follow(w->server.citus, w->server.task == TASK_PROMOTE);
+	assess_and_notify(w);
 	saved_follow(&w->explain);
 	postponed_follow(w);
 	stale_publish(&w->g);
@@ -250,6 +261,8 @@ int main(int argc, char **argv)
 {
 	struct err err = ERR_INIT;
 	struct options options;
+	if (argc == 2 && str_eq(argv[1], DELIVER_OPTION))
+		return (int)oneshot_deliver();
 	if (options_parse(&options, argc, argv, &err) != ERR_OK) {
 		fprintf(stderr, "%.*s\npgregent: error: %s; see pgregent --help\n",
 			(int)(strstr(options_usage, "\n\n") - options_usage), options_usage,

@@ -34,6 +34,7 @@ struct worker {
 	struct config config;
 	struct requests requests;
 	struct checks checks;
+	struct notify notify;
 	struct explain explain;
 	struct publish publish;
 

@@ -453,6 +453,10 @@ const struct schema_row schema_rows[] = {
 	OPT("vip.interface", TEXT, ABOUT(RELOAD, "the network interface that gets it", .by_default = "the one in whose subnet it is")),
 	OPT("vip.follows", ENUM, .words = "leader|pooler", ABOUT(RELOAD, "with `pooler` the address stays at a switchover, and applications use the pooler's port", .by_default = "leader")),
 
+	OPT("notify", SECTION),
+	OPT("notify.secret_url", TEXT, ABOUT(RELOAD, "the webhook that gets each notification as JSON", .values = "`https://` or `http://` URL")),
+	OPT("notify.command", TEXT, ABOUT(RELOAD, "instead of the URL: a program that gets the JSON on standard input", .values = "absolute path")),
+
 	OPT("backup", SECTION),
 	REQ("backup.repository", TEXT, ABOUT(RELOAD, "where pgBackRest stores backups and WAL. All members must share a directory", .values = "absolute path, or `s3://BUCKET/PATH`")),
 	OPT("backup.stanza", TEXT, ABOUT(RELOAD, "the name of this cluster in the repository", .by_default = "`scope`")),

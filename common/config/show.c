@@ -96,7 +96,11 @@ static json_t *hide(const char *key, const json_t *v)
 	json_t *item;
 	size_t i;
 	bool login = json_is_string(v) && strcasecmp(key, "authentication") == 0;
-	if ((show_is_secret(key) || login) && json_truthy(v))
+	/* A URL in place of the section, or below a mistyped key, is as secret as secret_url. */
+	bool receiver = strcasecmp(key, "notify") == 0 &&
+			json_object_get(v, "secret_url") == NULL &&
+			json_object_get(v, "command") == NULL;
+	if ((show_is_secret(key) || login || receiver) && json_truthy(v))
 		return json_string(HIDDEN);
 	if (json_is_string(v))
 		return hide_text(json_string_value(v));

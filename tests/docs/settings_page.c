@@ -47,6 +47,7 @@ static const struct section sections[] = {
 			"`_replica` and `_standby_leader`, too."),
 	SECTION("postgresql.", "postgresql, in the file alone"),
 	SECTION("vip.", "vip", .says = "See [The virtual IP](virtual-ip.md)."),
+	SECTION("notify.", "notify", .says = "See [Notifications](notifications.md)."),
 	SECTION("pooler.", "pooler", .says = "See [The pooler](pooler.md)."),
 	SECTION("backup.", "backup", .says = "See [Backups](backup.md)."),
 	SECTION("watchdog.", "watchdog"),

@@ -140,9 +140,9 @@ def create_app(site: Site) -> Order:
 
 
 def set_names(site: Site) -> Order:
-    """Each node renews its certificates, and reloads PostgreSQL and its pooler."""
+    """Each node renews its certificates, and reloads PostgreSQL and its pooler. The notifications that follow must delay nothing."""
     name = f"db{site.step}.example.org"
-    return Order(site.any_node(), ["pgregent", "set", "--hostname", name], keeps_unlogged=True,
+    return Order(site.any_node(), ["pgregent", "set", "--hostname", name, "--notify", "/bin/true"], keeps_unlogged=True,
                  succeeded=lambda command: command.ok or "the settings are stored" in command.output,
                  effect=lambda: name in site.leader.run("pgregent", "set").stdout)
 

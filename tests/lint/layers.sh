@@ -53,7 +53,8 @@ allowed() { # file -> regular expressions, separated by spaces, for the start of
 	worker/config/*) echo "common/ worker/base/ worker/store/ worker/peers/ worker/server/ worker/postgres/ worker/config/" ;;
 	worker/requests/*) echo "common/ worker/base/ worker/store/ worker/peers/ worker/server/ worker/ha/ worker/postgres/ worker/pooler/ worker/requests/" ;;
 	worker/checks/*) echo "common/ worker/(base|store|peers|server|config|postgres|requests|fast_failover|checks)/" ;;
-	worker/explain/*) echo "common/ worker/(base|store|peers|server|config|ha|postgres|requests|fast_failover|vip|explain)/" ;;
+	worker/notify/*) echo "common/ worker/(base|store|peers|notify)/ worker/oneshot/deliver.h worker/postgres/config/syncfs.h" ;;
+	worker/explain/*) echo "common/ worker/(base|store|peers|server|config|ha|postgres|requests|fast_failover|vip|notify|explain)/" ;;
 	worker/publish/*) echo "common/ worker/(base|store|peers|server|ha|postgres|requests|fast_failover|explain|publish)/" ;;
 	worker/oneshot/*) echo "common/ worker/config/config.h worker/postgres/ worker/oneshot/" ;;
 	worker/*) echo "common/ worker/[^/]*$ worker/(base|store|peers|pooler|server|config|requests|checks|explain|publish|oneshot|ha|postgres)/" ;;
@@ -145,9 +146,9 @@ for b in build/release build/san; do
 	check_calls "$run|$resolve|$users" $b/pgregent-deadman $b/pgregent-vip $b/pgregent-heartbeat
 	check_calls "f?exec(v|l)[a-z]*|posix_spawnp?|connect|$resolve" $b/pgregent-files
 	check_calls "$run|$resolve|connect" $b/pgregent-api
-	# The worker's program also serves --validate-config and --generate-config, which end by themselves.
+	# The worker's program also serves --validate-config, --generate-config and --deliver, which end by themselves.
 	mapfile -t objects < <(find $b/worker $b/common -name '*.o' 2>/dev/null |
-		grep -vE '/worker/programs/|/core/child\.o$|/config/validate/(program|checks_net)\.o$|/worker/(oneshot/)?generate(_mode)?\.o$')
+		grep -vE '/worker/programs/|/core/child\.o$|/config/validate/(program|checks_net)\.o$|/worker/(oneshot/)?(generate(_mode)?|deliver)\.o$')
 	check_calls "$run|$resolve|child_(start|run)" "${objects[@]}"
 done
 # Outside of the supervisor, each of these jobs is done in one place.

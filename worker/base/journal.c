@@ -139,6 +139,11 @@ void journal_take_log_line(const struct log_record *r, void *arg)
 		event(g, EVENT_LOG_WARNING_LINE, .reason = r->text);
 }
 
+void journal_want_saved(struct worker_base *g)
+{
+	g->journal.unsaved = true;
+}
+
 void journal_write(struct worker_base *g, struct buf *out)
 {
 	for (unsigned i = 0; i < g->journal.count; i++)

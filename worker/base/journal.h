@@ -38,6 +38,8 @@ json_t *journal_fields(const struct worker_base *g, enum entry_id id, const stru
 void journal_add(struct worker_base *g, enum entry_id id, enum journal_kind kind, json_t *fields);
 /* Records a warning or error that the worker logs outside of the catalogue. */
 void journal_take_log_line(const struct log_record *r, void *g);
+/* Something else that is saved with the journal has changed. */
+void journal_want_saved(struct worker_base *g);
 
 /* The elements of a JSON array, oldest first. The journal counts as saved afterwards. */
 void journal_write(struct worker_base *g, struct buf *out);

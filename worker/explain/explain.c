@@ -47,9 +47,13 @@ void explain_update(struct explain *ex)
 	detect_backup(ex);
 	detect_verification(ex);
 	detect_vitals(ex);
+	if (notify_failure(ex->notify) != NULL)
+		condition_holds(&ex->conditions, CONDITION_NOTIFICATION_FAILS,
+			.reason = notify_failure(ex->notify));
 	conditions_end(&ex->conditions, now_ms);
 	if (!ex->conditions.changed)
 		return;
+	ex->verdict.due = true;
 	stale_page(ex->g);
 	/* An agent that shuts down decides itself when its member key is written for the last time.
 	 */
@@ -92,6 +96,7 @@ void explain_decided(struct explain *ex, const struct ha_plan *plan)
 	memcpy(ex->last_notes, ex->notes, sizeof(ex->last_notes));
 	memcpy(ex->rule, plan->rule, sizeof(ex->rule));
 	ex->notes[0] = '\0';
+	ex->verdict.due = true;
 	explain_update(ex);
 	vitals_follow(ex);
 	explain_check_installed(ex, INSTALLED_CYCLES * ex->g->set.loop_wait_ms);

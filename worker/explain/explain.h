@@ -6,6 +6,7 @@
 #include "worker/config/config.h"
 #include "worker/explain/conditions.h"
 #include "worker/fast_failover/fast_failover.h"
+#include "worker/notify/notify.h"
 #include "worker/peers/etcd_nodes.h"
 #include "worker/peers/reports.h"
 #include "worker/requests/requests.h"
@@ -75,6 +76,16 @@ struct vitals {
 	bool watched;	    /* a condition depends on the sample, so each cycle takes a new one */
 };
 
+/* The standing assessment of the cluster (verdict.c). */
+struct verdict {
+	json_t *summary; /* {"level", "writes", "failover"} for the metrics; owned; NULL = none yet
+			  */
+	bool due;
+	int64_t made_ms;
+	uint64_t snapshot_serial;
+	struct loop_timer timer;
+};
+
 struct explain {
 	struct worker_base *g;
 	const struct store *store;
@@ -85,12 +96,14 @@ struct explain {
 	const struct vip *vip;
 	struct vip_check *vip_check;
 	const struct fast_failover *fast_failover;
+	struct notify *notify;
 	const struct ha_view *view; /* of the last decision */
 
 	struct conditions conditions;
 	struct last_seen seen;
 	struct race_notes race;
 	struct vitals vitals;
+	struct verdict verdict;
 	char notes[FIELD_TEXT_BYTES];	   /* of the HA cycle in progress */
 	char last_notes[FIELD_TEXT_BYTES]; /* of the last complete one */
 	char rule[16];			   /* that ended it */
@@ -175,6 +188,10 @@ void detect_activity(struct explain *ex);
 /* report.c. False: the request is of another kind. */
 bool report_request(struct explain *ex, const struct ipc_msg *m);
 void report_facts_arrived(struct explain *ex);
+json_t *report_standing_status(const struct explain *ex); /* from the facts at hand */
+
+/* verdict.c. Returns a new status document when an assessment was due, else NULL. */
+json_t *verdict_follow(struct explain *ex);
 
 /* saved.c: the journal and the conditions outlast this process in the runtime directory. */
 void saved_load(struct explain *ex); /* when pgregent-files is connected */

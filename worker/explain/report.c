@@ -1,5 +1,5 @@
-/* The documents below /pgregent/: this member's report, the cluster's status, and the events. They
- * are built only on request, so a node that nobody asks pays nothing for them. Worker process. */
+/* The documents below /pgregent/: this member's report, the cluster's status, and the events. Only
+ * a request renews the checks, so a node that nobody asks pays nothing for that. Worker process. */
 #include <string.h>
 
 #include "common/config/connection.h"
@@ -219,12 +219,13 @@ static json_t *member_report(const struct explain *ex)
 	json_object_set_new(
 		out, "other_site", other_site_describe(&ex->g->set, &ex->server->site.other));
 	json_object_set_new(out, "vip", vip_describe(ex->vip));
+	json_object_set_new(out, "notify", notify_describe(ex->notify, false));
 	json_object_set_new(out, "fast_failover", fast_failover_describe(ex->fast_failover));
 	json_object_set_new(out, "connection", connection_describe(ex->g->tree, ex->store->c));
 	return out;
 }
 
-static json_t *cluster_status(const struct explain *ex)
+static json_t *status_with(const struct explain *ex, const json_t *own)
 {
 	struct status_source source = { .scope = ex->g->welcome.scope,
 		.observer = ex->g->welcome.name,
@@ -234,7 +235,6 @@ static json_t *cluster_status(const struct explain *ex)
 		.embedded_nodes = raft_node_count(ex->g->tree),
 		.wall_us = clock_wall_us() };
 	json_t *status = status_build(&source);
-	json_auto_t *own = member_report(ex);
 	if (status != NULL) {
 		if (ex->server->citus != NULL)
 			json_object_set_new(
@@ -244,6 +244,25 @@ static json_t *cluster_status(const struct explain *ex)
 		peer_reports_merge(&ex->peer_reports, status);
 	}
 	return status;
+}
+
+static json_t *cluster_status(const struct explain *ex)
+{
+	json_auto_t *own = member_report(ex);
+	return status_with(ex, own);
+}
+
+/* No request has renewed the checks, so their age is no reason for doubt. */
+json_t *report_standing_status(const struct explain *ex)
+{
+	json_auto_t *own = member_report(ex);
+	const char *name;
+	json_t *check;
+	json_object_foreach(json_object_get(own, "service_checks"), name, check)
+	{
+		json_object_del(check, "age_ms");
+	}
+	return status_with(ex, own);
 }
 
 static void respond(struct explain *ex, uint64_t id, enum api_kind kind)

@@ -1,7 +1,7 @@
 /* The file events.json in the runtime directory: {"format": 1, "boot_id": ..., "stopped": ...,
- * "conditions": [...], "events": [...]}. After a reboot, the copy that pgregent-store has made is
- * read instead. pgregent-files reads and writes it, because the worker must not wait for a disk.
- * Worker process. */
+ * "conditions": [...], "notify": {...}, "events": [...]}. After a reboot, the copy that
+ * pgregent-store has made is read instead. pgregent-files reads and writes it, because the worker
+ * must not wait for a disk. Worker process. */
 #include <errno.h>
 
 #include "common/core/clock.h"
@@ -78,6 +78,7 @@ static void on_read(struct host *h, const struct host_reply *r, void *arg)
 	}
 	journal_restore(ex->g, json_object_get(doc, "events"));
 	conditions_inherit(&ex->conditions, json_object_get(doc, "conditions"), clock_boot_ms());
+	notify_restore(ex->notify, json_object_get(doc, "notify"));
 	note_reboot(ex, doc);
 }
 
@@ -110,11 +111,15 @@ static void save(struct explain *ex)
 	json_auto_t *stored =
 		conditions_stored(&ex->conditions, CONDITIONS_SAVED, CONDITIONS_BYTES);
 	AUTO_FREE char *conditions = json_compact(stored);
+	json_auto_t *described = notify_describe(ex->notify, true);
+	AUTO_FREE char *notify = json_is_object(described) ? json_compact(described) : NULL;
 	add_path(ex->g->welcome.runtime_dir, &tail);
-	buf_addf(&tail,
-		"{\"format\":%d,\"boot_id\":\"%s\",\"stopped\":%s,\"conditions\":%s,\"events\":[\n",
+	buf_addf(&tail, "{\"format\":%d,\"boot_id\":\"%s\",\"stopped\":%s,\"conditions\":%s,",
 		FILE_FORMAT, ex->store->boot_id, ex->seen.shutdown ? "true" : "false",
 		conditions != NULL ? conditions : "[]");
+	if (notify != NULL)
+		buf_addf(&tail, "\"notify\":%s,", notify);
+	buf_adds(&tail, "\"events\":[\n");
 	journal_write(ex->g, &tail);
 	buf_adds(&tail, "]}\n");
 	if (tail.failed)

@@ -284,6 +284,8 @@ static void add_shared(struct explanation *x, const json_t *shared)
 	json_auto_t *layer = json_pack("{s:s,s:{s:O*,s:O*,s:O*}}", "name", "pgregent set", "tree",
 		"backup", json_object_get(shared, "backup"), "pooler",
 		json_object_get(shared, "pooler"), "vip", json_object_get(shared, "vip"));
+	json_object_set(
+		json_object_get(layer, "tree"), "notify", json_object_get(shared, "notify"));
 	add_layer(x, layer, false);
 }
 

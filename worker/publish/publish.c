@@ -264,6 +264,8 @@ static json_t *member_doc(const struct publish *pb)
 	if (pb->etcd_nodes->count > 0)
 		json_object_set_new(o, "etcd_nodes", etcd_nodes_describe(pb->etcd_nodes));
 	hang_describe(pb->server, o);
+	if (*pb->verdict != NULL)
+		json_object_set(o, "health", *pb->verdict);
 	describe_conditions(pb, CONDITIONS_ALL, o);
 	return o;
 }
@@ -432,6 +434,9 @@ static void add_modes(const struct publish *pb, json_t *o)
 	if (pb->g->set.pause)
 		json_object_set_new(o, "pause", json_true());
 	json_object_set_new(o, "stopped", json_boolean(pb->g->mem->stop.done));
+	/* An agent that stops sends no notification, so another member must take that over. */
+	if (*pb->told != NULL && !pb->view->request.shutdown)
+		json_object_set(o, "notify", *pb->told);
 }
 
 static void add_vip_offer(const struct publish *pb, json_t *o)

@@ -191,6 +191,19 @@ static bool has_only_own_keys(json_t *section)
 	return true;
 }
 
+/* The two keys exclude each other, so a file's section replaces the shared one as a whole. */
+static void apply_notify(json_t *tree, const json_t *shared, struct buf *differ)
+{
+	const json_t *section = json_object_get(shared, "notify");
+	const json_t *own = json_object_get(tree, "notify");
+	if (!json_is_object(section))
+		return;
+	if (!json_truthy(own))
+		json_object_set_new(tree, "notify", json_deep_copy(section));
+	else if (!json_equal(own, section))
+		buf_addf(differ, "%snotify", differ->len > 0 ? ", " : "");
+}
+
 void shared_apply(json_t *tree, const json_t *shared)
 {
 	static const char *const names[] = { "backup", "pooler", "vip" };
@@ -211,6 +224,8 @@ void shared_apply(json_t *tree, const json_t *shared)
 					 NULL))
 			json_object_del(tree, names[i]);
 	}
+	if (!witness)
+		apply_notify(tree, shared, &differ);
 	if (differ.len > 0)
 		json_object_set_new(raft, "overridden", json_string(buf_str(&differ)));
 	listen_for_vip(tree);

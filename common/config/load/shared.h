@@ -3,6 +3,7 @@
  *
  *   backup, pooler, vip   sections as in a configuration file. pooler.listen and read_listen may
  *                         be a port alone
+ *   notify                that section
  *   names                 the host names of the certificates, with commas
  *   certificate, server_authorities   see given_certificate.h; the first is not in the file
  *   serial                counts the changes

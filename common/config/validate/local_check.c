@@ -11,6 +11,7 @@
 #include "common/config/container/container.h"
 #include "common/config/load/local.h"
 #include "common/config/load/managed.h"
+#include "common/config/sections/notify.h"
 #include "common/config/sections/pooler.h"
 #include "common/config/load/shared.h"
 #include "common/config/sections/vip.h"
@@ -220,6 +221,14 @@ static void check_vip(const json_t *tree, struct buf *found)
 		add(found, "%s", err.text);
 }
 
+static void check_notify(const json_t *tree, struct buf *found)
+{
+	struct notify_settings set;
+	struct err err = ERR_INIT;
+	if (notify_settings_read(tree, &set, &err) != ERR_OK)
+		add(found, "%s", err.text);
+}
+
 static void check_names(const json_t *tree, struct buf *found)
 {
 	struct err err = ERR_INIT;
@@ -261,6 +270,7 @@ enum err_code local_check(const struct local_config *c, struct err *err)
 	check_citus(c->tree, &found);
 	check_pooler(c->tree, &found);
 	check_vip(c->tree, &found);
+	check_notify(c->tree, &found);
 	check_names(c->tree, &found);
 	check_backup(c->tree, &found);
 	if (found.len > 0 || found.failed)

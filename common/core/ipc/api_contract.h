@@ -52,12 +52,13 @@ enum api_kind {
 	API_REPORT_STATUS, /* GET /pgregent/status, and likewise the next two */
 	API_REPORT_MEMBER,
 	API_REPORT_EVENTS,
-	API_CHECKS,	/* POST /pgregent/checks */
-	API_POOLER,	/* POST /pgregent/pooler */
-	API_ROLLING,	/* POST /pgregent/rolling-restart */
-	API_PG_UPGRADE, /* POST /pgregent/pg-upgrade */
-	API_BACKUP,	/* POST /pgregent/backup */
-	API_RESTORE,	/* POST /pgregent/restore */
+	API_CHECKS,	 /* POST /pgregent/checks */
+	API_POOLER,	 /* POST /pgregent/pooler */
+	API_ROLLING,	 /* POST /pgregent/rolling-restart */
+	API_PG_UPGRADE,	 /* POST /pgregent/pg-upgrade */
+	API_BACKUP,	 /* POST /pgregent/backup */
+	API_RESTORE,	 /* POST /pgregent/restore */
+	API_TEST_NOTIFY, /* local socket only: POST /pgregent/test-notify */
 };
 /* Except in the answer to FAILSAFE, the field lsn is an enum reply_code, or -1. An earlier
  * pgregent-api ignores it. */

@@ -18,7 +18,7 @@
 static bool changes_anything(const struct options *o)
 {
 	return o->words[0] != NULL || o->vip != NULL || o->hostname != NULL || o->backup != NULL ||
-	       o->pooler || o->no_pooler || o->certificate != NULL;
+	       o->pooler || o->no_pooler || o->certificate != NULL || o->notify != NULL;
 }
 
 static json_t *shown_settings(const json_t *settings)
@@ -174,6 +174,8 @@ static enum err_code check_here(
 		json_object_set(changed, "pooler", json_object_get(after, "pooler"));
 	if (section_changes(before, after, "pooler") || section_changes(before, after, "vip"))
 		json_object_set(changed, "vip", json_object_get(after, "vip"));
+	if (section_changes(before, after, "notify"))
+		json_object_set(changed, "notify", json_object_get(after, "notify"));
 	if (section_changes(before, after, "backup") &&
 		backup_check_machine(s, json_object_get(after, "backup"), err) != ERR_OK)
 		return err->code;
@@ -288,6 +290,9 @@ static json_t *next_steps(const json_t *before, const json_t *after)
 		add_step(steps,
 			"Backups are off, and the repository stays as it is. PostgreSQL keeps all "
 			"WAL in pg_wal until it is restarted: pgregentctl restart --rolling");
+	if (section_changes(before, after, "notify"))
+		add_step(steps,
+			"Any node may have to send, so run on each: pgregentctl test-notify");
 	if (changes_place(before, after))
 		add_step(steps,
 			"Unless the new place has the cluster's backups, archiving stops now and "

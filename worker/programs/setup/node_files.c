@@ -291,7 +291,8 @@ enum err_code node_files_match(const struct setup *s, struct err *err)
 	const struct options *o = &s->o;
 	if (shared_options_differ(s))
 		return err_set(err, ERR_CONFLICT, 0,
-			"--vip, --hostname or --pooler would have no effect: this machine is the "
+			"--vip, --hostname, --pooler or --notify would have no effect: this "
+			"machine is the "
 			"node "
 			"%s of cluster %s already. Give them to pgregent set",
 			s->name, s->node.scope);

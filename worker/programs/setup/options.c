@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "common/config/sections/fast_failover.h"
+#include "common/config/sections/notify.h"
 #include "common/config/quantity.h"
 #include "common/config/validate/command_hint.h"
 #include "common/core/str.h"
@@ -40,9 +41,10 @@ static const struct command {
 	{ "nodes", NODES, 0, "[OPTIONS]",
 		"Lists the nodes with their votes, and prints a connection string." },
 	{ "set", SET, WORDS_MAX, "[OPTIONS] [KEY=VALUE]...",
-		"Changes the backup, pooler, virtual IP, host names and certificate of all nodes,\n"
-		"or shows them. KEY is a setting of the section backup, pooler or vip; KEY=\n"
-		"removes it." },
+		"Changes the backup, pooler, virtual IP, host names, certificate and "
+		"notifications\n"
+		"of all nodes, or shows them. KEY is a setting of the section backup, pooler or\n"
+		"vip; KEY= removes it." },
 	{ "move", MOVE, WORDS_MAX, "[OPTIONS] [NAME=IP]...",
 		"Gives this node, whose agent is stopped, a new address, and starts the agent.\n"
 		"If several nodes move at once, run it on each, with NAME=IP for all of them." },
@@ -54,7 +56,7 @@ static const struct command {
 		"private key. After all nodes are lost, pgregent init --authority takes it." },
 };
 
-enum kind { FLAG, TEXT, PORT, SECONDS, MEGABYTES };
+enum kind { FLAG, TEXT, SECRET, PORT, SECONDS, MEGABYTES };
 #define AT(field) offsetof(struct options, field)
 
 static const struct option {
@@ -91,6 +93,8 @@ static const struct option {
 		"your own key and certificate chain for PostgreSQL, or none" },
 	{ "pooler", "", INIT | SET, FLAG, AT(pooler), "run PgBouncer on the ports 6432 and 6433" },
 	{ "no-pooler", "", SET, FLAG, AT(no_pooler), "stop PgBouncer on all nodes" },
+	{ "notify", "WHERE", INIT | SET, SECRET, AT(notify),
+		"a URL or a program that hears of trouble, - to read it, or none" },
 	{ "fast-failover", "TIME", INIT, TEXT, AT(fast_failover),
 		"replace a lost leader after 1s to 10s, such as 1500ms; or observe" },
 	{ "backup", "WHERE", INIT | SET, TEXT, AT(backup),
@@ -145,6 +149,23 @@ void options_print_help(const char *command)
 	}
 }
 
+/* Other users can read a command line, so the argument is overwritten at once. With "-" the value
+ * comes from standard input, and is never there. */
+static enum err_code take_secret(
+	const struct option *k, char *argument, const char **out, struct err *err)
+{
+	static char value[2 * NOTIFY_URL_BYTES];
+	bool fits = str_copy(value, sizeof(value), argument);
+	memset(argument, '*', strlen(argument));
+	if (!fits)
+		return err_set(err, ERR_INVAL, 0, "--%s: the value is too long", k->name);
+	if (str_eq(value, "-") && fgets(value, sizeof(value), stdin) == NULL)
+		return err_set(err, ERR_INVAL, 0, "--%s -: standard input is empty", k->name);
+	value[strcspn(value, "\r\n")] = '\0';
+	*out = value;
+	return ERR_OK;
+}
+
 static enum err_code set_value(
 	struct options *o, const struct option *k, const char *value, struct err *err)
 {
@@ -158,6 +179,7 @@ static enum err_code set_value(
 	switch (k->kind) {
 	case FLAG: *(bool *)field = true; break;
 	case TEXT: *(const char **)field = value; break;
+	case SECRET: return take_secret(k, (char *)value, field, err);
 	case PORT:
 		if (!str_to_i64(value, &number) || number < 1024 || number > port_max)
 			return err_set(err, ERR_INVAL, 0, "--%s %s: allowed are 1024 to %d",

@@ -23,7 +23,8 @@ struct options {
 	const char *backup, *from_backup, *from_stanza, *from_version, *to, *timeline, *authority;
 	const char *vip, *hostname, *wal_dir, *certificate, *standby_of, *site, *fast_failover;
 	bool pooler, no_pooler;
-	int64_t memory_mb; /* 0 = not given */
+	const char *notify; /* a copy: the argument itself is overwritten */
+	int64_t memory_mb;  /* 0 = not given */
 	int port, rest_port, raft_port;
 	const char *format;
 	bool json; /* --format json */

@@ -1,11 +1,15 @@
 /* The options and checks that init, join and set have for the settings of all nodes.
  * common/config/load/shared.h describes those. pgregent-setup. */
 #include <errno.h>
+#include <fcntl.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
 
 #include "common/config/sections/backup.h"
 #include "common/config/validate/deletion.h"
+#include "common/config/sections/notify.h"
 #include "common/config/sections/pooler.h"
 #include "common/config/validate/program.h"
 #include "common/config/load/shared.h"
@@ -23,9 +27,29 @@ static bool is_none(const char *value)
 	return str_eq_nocase(value, "none");
 }
 
+/* The value is not shown in an error, because it may be the secret. */
+static enum err_code take_notify(const char *value, json_t *settings, struct err *err)
+{
+	struct notify_settings read;
+	if (is_none(value)) {
+		json_object_del(settings, "notify");
+		return ERR_OK;
+	}
+	json_object_set_new(settings, "notify",
+		json_pack("{s:o}", value[0] == '/' ? "command" : "secret_url",
+			json_string_or_null(value)));
+	if (notify_settings_read(settings, &read, err) == ERR_OK)
+		return ERR_OK;
+	return err_set(err, ERR_INVAL, 0,
+		"--notify: allowed are an https:// or http:// URL in ASCII and without blanks, the "
+		"absolute path of a program, and none");
+}
+
 /* A virtual IP that applications already use for PostgreSQL's port keeps following the leader. */
 enum err_code shared_take_options(const struct options *o, json_t *settings, struct err *err)
 {
+	if (o->notify != NULL && take_notify(o->notify, settings, err) != ERR_OK)
+		return err->code;
 	if (o->pooler && json_object_get(settings, "pooler") == NULL)
 		json_object_set_new(settings, "pooler",
 			json_pack("{s:i,s:i}", "listen", POOLER_PORT, "read_listen",
@@ -159,9 +183,30 @@ static enum err_code check_vip(const json_t *settings, bool is_new, struct err *
 	return ERR_OK;
 }
 
+/* Only the agent runs the command. Even this check has the rights of the agent's user. */
+static enum err_code check_notify(const struct setup *s, const char *command, struct err *err)
+{
+	struct stat st;
+	become_user(s);
+	int error = stat(command, &st) < 0 || faccessat(AT_FDCWD, command, X_OK, AT_EACCESS) < 0
+			    ? errno
+		    : S_ISREG(st.st_mode) ? 0
+					  : EISDIR;
+	become_caller();
+	if (error == 0)
+		return ERR_OK;
+	return err_set(err, ERR_INVAL, error,
+		"--notify needs the path of a program, without arguments, and the user %s cannot "
+		"execute %.*s",
+		s->user, (int)strcspn(command, " "), command);
+}
+
 enum err_code shared_check_machine(
 	const struct setup *s, const json_t *settings, bool is_new, struct err *err)
 {
+	const char *command = json_path_str(settings, "notify.command");
+	if (command != NULL && check_notify(s, command, err) != ERR_OK)
+		return err->code;
 	if (json_object_get(settings, "vip") != NULL && check_vip(settings, is_new, err) != ERR_OK)
 		return err_wrap(err, "the virtual IP");
 	return json_object_get(settings, "pooler") != NULL ? check_pooler(s, settings, err)
