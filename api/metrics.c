@@ -11,6 +11,7 @@
 #include "common/ext/json.h"
 #include "common/model/timestamp.h"
 #include "common/status/catalogue.h"
+#include "common/status/leader_change.h"
 
 #define STATE_VALUES                                                                               \
 	"# Values: 0=initdb, 1=initdb_failed, 2=custom_bootstrap, 3=custom_bootstrap_failed, "     \
@@ -294,11 +295,59 @@ static void conditions(const struct writer *w)
 			labelled(w, "pgregent_condition", "condition", entry_of(id)->name,
 				by_entry[id]);
 	}
+	head(w, "pgregent_condition_level", "gauge",
+		"Level of a condition that holds on the member: 0 info, 1 warning, 2 critical.");
+	for (enum entry_id id = ENTRY_NONE + 1; id < ENTRY_COUNT; id++) {
+		if (by_entry[id] > 0)
+			labelled(w, "pgregent_condition_level", "condition", entry_of(id)->name,
+				entry_of(id)->level);
+	}
 	head(w, "pgregent_conditions", "gauge",
 		"Conditions of this level that hold on the member.");
 	for (enum entry_level level = LEVEL_INFO; level <= LEVEL_CRITICAL; level++)
 		labelled(w, "pgregent_conditions", "level", entry_level_word(level),
 			by_level[level]);
+}
+
+static void answer(const struct writer *w, const char *name, const char *key, const char *help)
+{
+	const json_t *ok = json_object_get(w->in->health, key);
+	head(w, name, "gauge", help);
+	if (ok != NULL)
+		plain(w, name, json_is_true(ok) ? "1" : json_is_false(ok) ? "0" : "0.5");
+}
+
+static void health(const struct writer *w)
+{
+	const char *level = json_path_str(w->in->health, "level");
+	head(w, "pgregent_status_level", "gauge",
+		"Level of status, as this member sees it: 0 ok, 1 warning, 2 critical.");
+	if (level != NULL)
+		plain(w, "pgregent_status_level",
+			str_eq(level, "ok")	    ? "0"
+			: str_eq(level, "critical") ? "2"
+						    : "1");
+	answer(w, "pgregent_status_writes", "writes",
+		"Writes of status: 1 yes, 0 no, 0.5 not for all clients or unknown.");
+	answer(w, "pgregent_status_failover", "failover",
+		"Failover of status: 1 yes, 0 no, 0.5 unknown.");
+}
+
+/* A row of /history is [timeline, LSN, reason, time, new leader]. */
+static void leader_changes(const struct writer *w)
+{
+	const json_t *last[CHANGE_FAILOVER + 1] = { NULL };
+	for (size_t i = 0; i < json_array_size(w->in->history); i++) {
+		const json_t *row = json_array_get(w->in->history, i);
+		last[leader_change_kind(json_string_value(json_array_get(row, 2)))] =
+			json_array_get(row, 3);
+	}
+	moment(w, "pgregent_last_failover_timestamp_seconds",
+		"When the last failover was, epoch seconds; 0 if there was none.",
+		last[CHANGE_FAILOVER]);
+	moment(w, "pgregent_last_switchover_timestamp_seconds",
+		"When the last switchover was, epoch seconds; 0 if there was none.",
+		last[CHANGE_SWITCHOVER]);
 }
 
 static void own_part(const struct writer *w)
@@ -369,4 +418,6 @@ void metrics_write(const struct metrics_input *in, struct buf *out)
 	pooler(&w);
 	etcd_votes(&w);
 	conditions(&w);
+	health(&w);
+	leader_changes(&w);
 }

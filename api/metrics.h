@@ -27,6 +27,8 @@ struct metrics_input {
 	const json_t *wal_space;  /* the worker's figures of disk space and slots, may be NULL */
 	const json_t *backup;	  /* of the leader, with the section backup; else NULL */
 	const json_t *conditions; /* as the worker stores them, may be NULL */
+	const json_t *health;	  /* the worker's assessment of the cluster, may be NULL */
+	const json_t *history;	  /* the rows of /history, may be NULL */
 	int64_t lease_left_ms, ttl_ms, fences;
 	int64_t restarts[METRICS_PROCESSES];
 	int64_t renewals[SHM_RENEWAL_CLASSES], renewals_ms, renewals_late;

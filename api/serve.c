@@ -72,6 +72,8 @@ static void serve_metrics(struct request *r, const struct health_facts *f, const
 		.etcd_nodes = json_object_get(view_doc(&a->view, DOC_MEMBER), "etcd_nodes"),
 		.backup = json_object_get(view_doc(&a->view, DOC_MEMBER), "backup"),
 		.conditions = json_object_get(view_doc(&a->view, DOC_MEMBER), "conditions"),
+		.health = json_object_get(view_doc(&a->view, DOC_MEMBER), "health"),
+		.history = view_doc(&a->view, DOC_HISTORY),
 		.tags = json_object_get(view_doc(&a->view, DOC_MEMBER), "tags") };
 	own_metrics(&a->view, f, &in);
 	if (status != NULL)

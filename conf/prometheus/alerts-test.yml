@@ -32,7 +32,7 @@ tests:
         alertname: PgregentLeaderChanged
         exp_alerts:
           - exp_labels: {severity: info, scope: shop}
-            exp_annotations: {summary: 'shop has a new leader, by a failover or a switchover'}
+            exp_annotations: {summary: 'shop has a new leader, and no failover is recorded'}
       - eval_time: 16m
         alertname: PgregentLeaderChanged
     promql_expr_test:
@@ -249,3 +249,83 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, scope: shop, name: a}
             exp_annotations: {summary: 'shop: a has not heard of the store for 1m 59s'}
+
+  - name: conditions of each level, and a member of 0.3.0 (old) that only counts them
+    interval: 10s
+    input_series:
+      - {series: 'pgregent_condition_level{scope="shop",name="a",condition="commits_wait"}', values: '2x60'}
+      - {series: 'pgregent_condition_level{scope="shop",name="a",condition="of_a_later_release"}', values: '1x60'}
+      - {series: 'pgregent_condition_level{scope="shop",name="a",condition="backup_too_old"}', values: '1x60'}
+      - {series: 'pgregent_condition_level{scope="shop",name="a",condition="restart_pending"}', values: '0x60'}
+      - {series: 'pgregent_conditions{scope="shop",name="a",level="critical"}', values: '1x60'}
+      - {series: 'pgregent_conditions{scope="shop",name="a",level="warning"}', values: '2x60'}
+      - {series: 'pgregent_conditions{scope="shop",name="old",level="critical"}', values: '0x60'}
+      - {series: 'pgregent_conditions{scope="shop",name="old",level="warning"}', values: '1x60'}
+    alert_rule_test:
+      - eval_time: 20s
+        alertname: PgregentCriticalCondition
+      - eval_time: 40s
+        alertname: PgregentCriticalCondition
+        exp_alerts:
+          - exp_labels: {severity: critical, scope: shop, name: a, condition: commits_wait}
+            exp_annotations: {summary: 'shop: a reports commits_wait; run pgregentctl why'}
+      - eval_time: 2m
+        alertname: PgregentWarningCondition
+      - eval_time: 4m
+        alertname: PgregentWarningCondition
+        exp_alerts:
+          - exp_labels: {severity: warning, scope: shop, name: a, condition: of_a_later_release}
+            exp_annotations: {summary: 'shop: a reports of_a_later_release; run pgregentctl why'}
+          - exp_labels: {severity: warning, scope: shop, name: old, level: warning}
+            exp_annotations: {summary: 'shop: old reports a warning; run pgregentctl why'}
+
+  - name: some clients cannot write and no replica could take over, while a standby cluster (far) is healthy
+    interval: 10s
+    input_series:
+      - {series: 'pgregent_status_writes{scope="shop",name="a"}', values: '0.5x60'}
+      - {series: 'pgregent_status_failover{scope="shop",name="a"}', values: '0x60'}
+      - {series: 'patroni_primary{scope="shop",name="a"}', values: '1x60'}
+      - {series: 'patroni_standby_leader{scope="shop",name="a"}', values: '0x60'}
+      - {series: 'patroni_is_paused{scope="shop",name="a"}', values: '0x40 1x20'}
+      - {series: 'pgregent_status_writes{scope="far",name="a"}', values: '0x60'}
+      - {series: 'pgregent_status_failover{scope="far",name="a"}', values: '1x60'}
+      - {series: 'patroni_primary{scope="far",name="a"}', values: '0x60'}
+      - {series: 'patroni_standby_leader{scope="far",name="a"}', values: '1x60'}
+      - {series: 'patroni_is_paused{scope="far",name="a"}', values: '0x60'}
+    alert_rule_test:
+      - eval_time: 2m
+        alertname: PgregentWritesFail
+        exp_alerts:
+          - exp_labels: {severity: critical, scope: shop, name: a}
+            exp_annotations: {summary: 'shop: some clients cannot write, or that is unknown; run pgregentctl status'}
+      - eval_time: 6m
+        alertname: PgregentNoFailover
+        exp_alerts:
+          - exp_labels: {severity: warning, scope: shop, name: a}
+            exp_annotations: {summary: 'shop may not survive the loss of its leader a; run pgregentctl status'}
+      - eval_time: 8m
+        alertname: PgregentNoFailover
+
+  - name: a failover after 10 minutes, and a switchover 8 minutes later
+    interval: 10s
+    input_series:
+      - {series: 'patroni_postgres_timeline{scope="shop",name="b"}', values: '1x59 2x47 3x72'}
+      - {series: 'pgregent_last_failover_timestamp_seconds{scope="shop",name="b"}', values: '0x59 600x120'}
+      - {series: 'pgregent_last_switchover_timestamp_seconds{scope="shop",name="b"}', values: '0x107 1080x72'}
+    alert_rule_test:
+      - eval_time: 9m
+        alertname: PgregentFailover
+      - eval_time: 11m
+        alertname: PgregentFailover
+        exp_alerts:
+          - exp_labels: {severity: warning, scope: shop}
+            exp_annotations: {summary: 'shop had a failover; pgregentctl why shows the cause'}
+      - eval_time: 11m
+        alertname: PgregentLeaderChanged
+      - eval_time: 19m
+        alertname: PgregentLeaderChanged
+        exp_alerts:
+          - exp_labels: {severity: info, scope: shop}
+            exp_annotations: {summary: 'shop has a new leader, and no failover is recorded'}
+      - eval_time: 21m
+        alertname: PgregentFailover

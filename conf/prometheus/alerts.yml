@@ -21,6 +21,43 @@ groups:
         annotations:
           summary: "{{ $labels.scope }} has {{ $value }} PostgreSQL servers that take writes"
 
+      # The next two rules cover every condition of docs/reference/events.md, also those of later releases. A member of a release before
+      # 0.4.0 only counts its conditions.
+      - alert: PgregentCriticalCondition
+        expr: >-
+          pgregent_condition_level == 2
+          or (pgregent_conditions{level="critical"} > 0 unless ignoring (level, condition) pgregent_condition_level)
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: '{{ $labels.scope }}: {{ $labels.name }} reports {{ or $labels.condition "a critical condition" }}; run pgregentctl why'
+
+      # Archiving and backups have their own rules below, which wait longer.
+      - alert: PgregentWarningCondition
+        expr: >-
+          pgregent_condition_level{condition!~"archiving_fails|archiving_stalls|backup_.*"} == 1
+          or (pgregent_conditions{level="warning"} > 0 unless ignoring (level, condition) pgregent_condition_level)
+        for: 3m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.scope }}: {{ $labels.name }} reports {{ or $labels.condition "a warning" }}; run pgregentctl why'
+
+      # The line Writes of pgregentctl status. Only the primary is asked, because a replica that is cut off cannot know.
+      - alert: PgregentWritesFail
+        expr: pgregent_status_writes < 1 and patroni_primary == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.scope }}: {{ if eq $value 0.0 }}no client can write{{ else }}some clients cannot write, or that is unknown{{ end }}; run pgregentctl status"
+
+      # The line Failover. Maintenance mode has its own rule.
+      - alert: PgregentNoFailover
+        expr: pgregent_status_failover < 1 and patroni_primary + patroni_standby_leader == 1 and patroni_is_paused == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.scope }} may not survive the loss of its leader {{ $labels.name }}; run pgregentctl status"
+
       # The service of a member and its PostgreSQL restart in less.
       - alert: PgregentMemberMissing
         expr: up{job="pgregent"} == 0 or patroni_postgres_running == 0
@@ -70,14 +107,21 @@ groups:
         annotations:
           summary: "{{ $labels.scope }}: slot {{ $labels.slot }} retains {{ $value | humanize1024 }}B of WAL on {{ $labels.name }}"
 
-      # Every promotion makes a new timeline. Members that do not know theirs say 0.
+      - alert: PgregentFailover
+        expr: time() - max by (scope) (pgregent_last_failover_timestamp_seconds > 0) < 600
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.scope }} had a failover; pgregentctl why shows the cause"
+
+      # Every promotion makes a new timeline. Members that do not know theirs say 0. Patroni does not record whether it was a failover.
       - alert: PgregentLeaderChanged
         expr: >-
           max by (scope) (patroni_postgres_timeline)
           > (max by (scope) (max_over_time(patroni_postgres_timeline[10m] offset 5m)) > 0)
+          unless on (scope) time() - (pgregent_last_failover_timestamp_seconds > pgregent_last_switchover_timestamp_seconds) < 600
         labels: {severity: info}
         annotations:
-          summary: "{{ $labels.scope }} has a new leader, by a failover or a switchover"
+          summary: "{{ $labels.scope }} has a new leader, and no failover is recorded"
 
       - alert: PgregentFenced
         expr: increase(pgregent_fences_total[10m]) > 0

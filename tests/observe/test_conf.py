@@ -109,9 +109,12 @@ def test_dashboard_shows_something(cluster, prometheus):
 def test_alerts_look_at_something(prometheus):
     """Conditions are false here, so nothing is found by them: 0 and 1 instead show that both sides of each comparison have series."""
     conditions = prometheus.conditions()
-    assert len(conditions) == 17
+    assert len(conditions) == 22
     # This cluster has no embedded etcd, pooler or backups. test_rest_cluster.py checks that the metrics of all alerts exist.
     for name in ("EtcdVoterDown", "PoolerClientsWait", "ArchivingFails", "BackupAtRisk", "BackupNotVerified"):
+        del conditions["Pgregent" + name]
+    # These select what a healthy cluster does not have. test_alerts_for_conditions provokes them.
+    for name in ("CriticalCondition", "WarningCondition", "Failover"):
         del conditions["Pgregent" + name]
     for name, condition in conditions.items():
         # There is no yesterday. And where one side takes away from the other, each of them is asked.
@@ -130,6 +133,36 @@ def test_alerts(cluster, prometheus):
     settled(cluster)
     wait_until(lambda: prometheus.alerts()["PgregentNoLeader"] == "inactive", 30, lambda: prometheus.alerts(), every=0.2)
     assert prometheus.alerts()["PgregentTwoLeaders"] == "inactive"
+
+
+def test_alerts_for_conditions(cluster, prometheus):
+    def wait_alerts(**wanted):
+        def holds():
+            return all((prometheus.alerts()["Pgregent" + name] != "inactive") == active for name, active in wanted.items())
+        wait_until(holds, 90, lambda: (wanted, prometheus.alerts()), every=0.2)
+    leader = settled(cluster)
+    wait_alerts(WarningCondition=False, CriticalCondition=False, WritesFail=False, NoFailover=False)
+    leader.sql("CREATE DATABASE closed ALLOW_CONNECTIONS false")
+    wait_alerts(WarningCondition=True, CriticalCondition=False, WritesFail=True, NoFailover=False)
+    assert prometheus.query("ALERTS{alertname='PgregentWarningCondition',condition='database_refuses_sessions'}")
+    leader.sql("DROP DATABASE closed")
+    wait_alerts(WarningCondition=False, WritesFail=False)
+    cluster.store.proc.kill()
+    try:
+        wait_alerts(CriticalCondition=True)
+        assert prometheus.query("ALERTS{alertname='PgregentCriticalCondition',condition='dcs_unreachable'}")
+    finally:
+        cluster.store.start()
+    leader = settled(cluster)
+    wait_alerts(CriticalCondition=False)
+    cluster.wait_followed(leader)
+    leader.kill_all()
+    try:
+        wait_alerts(Failover=True, NoFailover=True, LeaderChanged=False)
+    finally:
+        leader.start()
+    settled(cluster)
+    wait_alerts(NoFailover=False)
 
 
 # ---- balancers
