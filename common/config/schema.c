@@ -1,18 +1,19 @@
-/* The table of settings. See schema.h. Also what its checks cost: see checks.h. */
+/* The table of settings; schema.h describes its columns. Some checks connect to other machines
+ * (validate/checks.h), so pgregent-api must not link it. */
 #include "common/config/schema.h"
-
-#include <string.h>
 
 #include "common/config/sections/backup.h"
 #include "common/config/validate/checks.h"
 #include "common/config/sections/pooler.h"
-#include "common/config/quantity.h"
-#include "common/config/value.h"
+#include "common/config/load/setting.h"
+#include "common/config/load/setting_hooks.h"
 #include "common/core/str.h"
 #include "common/model/defaults.h"
 #include "common/model/managed.h"
+#include "common/model/settings.h"
 
 #define NO_MIN INT64_MIN
+#define YEAR_S (366 * 86400)
 
 #define OPT(p, t, ...)                                                                             \
 	{                                                                                          \
@@ -45,10 +46,31 @@
 		.when = ABOUT_##w, .says = (text), __VA_ARGS__                                     \
 	}
 /* Groups of rows that occur in several sections are described in one of them: DOC is ABOUT there,
- * and NO_ABOUT in the others. The table `same` below leads to the description. */
+ * and NO_ABOUT in the others. schema_about() leads to the description. */
 #define NO_ABOUT(...) .about = NULL
 
 /* clang-format off */
+#define DEFAULT(value) .default_value = DEFAULT_AS_TEXT(value)
+#define AS_GIVEN       .out_of_range = SCHEMA_USE_AS_GIVEN
+#define NEAREST(most)  .out_of_range = SCHEMA_USE_NEAREST, .cap = (most)
+
+/* The field that gets the value: FIELD(SETTINGS, pause). FIELD_MS stores seconds as milliseconds, and FIELD_BYTES megabytes as bytes. */
+#define STRUCT_SETTINGS struct settings
+#define STRUCT_POOLER   struct pooler_settings
+#define STRUCT_BACKUP   struct backup_settings
+#define MEMBER(s, name) (((STRUCT_##s *)NULL)->name)
+#define C_TYPE(member) _Generic((member), bool: SCHEMA_C_BOOL, int: SCHEMA_C_INT, int64_t: SCHEMA_C_INT64, \
+	char *: SCHEMA_C_CHARS, const char *: SCHEMA_C_POINTER, default: SCHEMA_C_OTHER)
+#define SCALED(s, name, scale) .field = { SCHEMA_IN_##s, C_TYPE(MEMBER(s, name)), offsetof(STRUCT_##s, name), sizeof(MEMBER(s, name)), (scale) }
+#define FIELD(s, name)       SCALED(s, name, 1)
+#define FIELD_MS(s, name)    SCALED(s, name, 1000)
+#define FIELD_BYTES(s, name) SCALED(s, name, 1024 * 1024)
+#define NO_FIELD(s, name)    .field = { SCHEMA_NO_FIELD }
+
+/* A shorter time could not tell a server that is stuck from a slow one. */
+#define HANG_RANGE  .unit = "s", .min = LIMIT_HANG_MIN_S, .max = LIMIT_HANG_MAX_S, .zero_is_off = true, .check = check_hang_timeout
+#define HANG_VALUES "seconds, " DEFAULT_AS_TEXT(LIMIT_HANG_MIN_S) " to " DEFAULT_AS_TEXT(LIMIT_HANG_MAX_S)
+
 #define ETCD_ROWS(s, DOC) \
 	SOME(s, SECTION), \
 	SOME(s ".host", CHECK, .check = check_reachable, DOC(AGENT, "one server of etcd", .values = "HOST:PORT")), \
@@ -114,10 +136,11 @@
 	ALSO(p "_replica", t, .pg = SCHEMA_PG_##kind), \
 	ALSO(p "_standby_leader", t, .pg = SCHEMA_PG_##kind)
 
-/* What the file and the dynamic configuration may both have in their section postgresql. */
-#define PG_ROWS(s, DOC) \
-	ALSO(s ".database", TEXT, DOC(AGENT, "database that the agent connects to", .by_default = DEFAULT_DATABASE)), \
-	ALSO(s ".config_base_name", TEXT, DOC(AGENT, "`NAME.conf` and `NAME.base.conf`", .by_default = DEFAULT_CONFIG_BASE_NAME)), \
+/* What the file and the dynamic configuration may both have in their section postgresql. The two
+ * are merged before they are read, so INTO is FIELD only for the file. */
+#define PG_ROWS(s, DOC, INTO) \
+	ALSO(s ".database", TEXT, .default_value = DEFAULT_DATABASE, DOC(AGENT, "database that the agent connects to")), \
+	ALSO(s ".config_base_name", TEXT, DEFAULT(postgresql), DOC(AGENT, "`NAME.conf` and `NAME.base.conf`")), \
 	ALSO(s ".custom_conf", TEXT, DOC(RELOAD, "included instead of `postgresql.base.conf`", .values = "file")), \
 	ALSO(s ".use_unix_socket", BOOL, DOC(RELOAD, "the agent connects by Unix socket")), \
 	ALSO(s ".use_unix_socket_repl", BOOL, DOC(RELOAD, "the same for replication connections to its own server")), \
@@ -125,9 +148,9 @@
 	BY_ROLE(s ".parameters", MAP, PARAMETERS, DOC(RELOAD, "overrides `parameters` while the member has that role", .values = "map")), \
 	BY_ROLE(s ".pg_hba", TEXTS, HBA, DOC(RELOAD, "the whole file while the member has that role", .values = "lines of pg_hba.conf")), \
 	BY_ROLE(s ".pg_ident", TEXTS, IDENT, DOC(RELOAD, "the whole file while the member has that role", .values = "lines of pg_ident.conf")), \
-	ALSO(s ".remove_data_directory_on_rewind_failure", BOOL, .deletes = true, DOC(NEXT, "reinitialize the member when pg_rewind fails")), \
-	ALSO(s ".remove_data_directory_on_diverged_timelines", BOOL, .deletes = true, DOC(NEXT, "reinitialize a replica that has diverged and cannot be rewound, whose next WAL is removed, or whose data is damaged")), \
-	ALSO(s ".reinit_broken_replica", BOOL, .deletes = true, ABOUT(NEXT, "[reinitialize](broken-replica.md#automatic-reinit) a replica whose next WAL is removed, whose data is damaged, or whose pg_rewind cannot be finished", .by_default = "off; on in a new cluster of `init`")), \
+	ALSO(s ".remove_data_directory_on_rewind_failure", BOOL, INTO(SETTINGS, remove_on_rewind_failure), .deletes = true, DOC(NEXT, "reinitialize the member when pg_rewind fails")), \
+	ALSO(s ".remove_data_directory_on_diverged_timelines", BOOL, INTO(SETTINGS, remove_on_diverged), .deletes = true, DOC(NEXT, "reinitialize a replica that has diverged and cannot be rewound, whose next WAL is removed, or whose data is damaged")), \
+	ALSO(s ".reinit_broken_replica", BOOL, INTO(SETTINGS, reinit_broken), .deletes = true, ABOUT(NEXT, "[reinitialize](broken-replica.md#automatic-reinit) a replica whose next WAL is removed, whose data is damaged, or whose pg_rewind cannot be finished", .by_default = "off; on in a new cluster of `init`")), \
 	ALSO(s ".create_replica_methods", TEXTS, DOC(NEXT, "how a new replica gets its data; the first method that succeeds. Each but `basebackup` has a section `postgresql.METHOD` with `command`", .by_default = "`[basebackup]`")), \
 	ALSO(s ".create_replica_method", TEXTS, .old = true), \
 	ALSO(s ".recovery_conf", MAP, .pg = SCHEMA_PG_RECOVERY, DOC(RELOAD, "recovery settings of replicas, `restore_command` for example", .values = "map")), \
@@ -166,10 +189,10 @@ const struct schema_row schema_rows[] = {
 	OPT("log.format", ANY, .check = check_log_format, ABOUT(RELOAD, "form of a line", .values = "text with `%(asctime)s` and the like; with `json` a list of fields", .by_default = DEFAULT_LOG_FORMAT)),
 	OPT("log.dateformat", TEXT, ABOUT(RELOAD, "form of the time in it", .values = "as for strftime", .by_default = "YYYY-MM-DD HH:MM:SS,mmm")),
 	OPT("log.static_fields", MAP, ABOUT(RELOAD, "added to each JSON object")),
-	OPT("log.max_queue_size", INT, .min = NO_MIN, ABOUT(RELOAD, "lines that may wait for a slow reader; dropped lines are counted and reported", .by_default = DEFAULT_AS_TEXT(DEFAULT_LOG_MAX_QUEUE_SIZE))),
+	OPT("log.max_queue_size", INT, DEFAULT(1000), .min = NO_MIN, ABOUT(RELOAD, "lines that may wait for a slow reader; dropped lines are counted and reported")),
 	OPT("log.dir", CHECK, .check = check_log_dir, ABOUT(RELOAD, "lines go to `patroni.log` there instead of standard error", .values = "directory")),
-	OPT("log.file_num", INT, .min = NO_MIN, ABOUT(RELOAD, "older files that are kept", .by_default = DEFAULT_AS_TEXT(DEFAULT_LOG_FILE_NUM))),
-	OPT("log.file_size", INT, .min = NO_MIN, ABOUT(RELOAD, "bytes after which a new file begins", .by_default = DEFAULT_AS_TEXT(DEFAULT_LOG_FILE_SIZE))),
+	OPT("log.file_num", INT, DEFAULT(4), .min = NO_MIN, ABOUT(RELOAD, "older files that are kept")),
+	OPT("log.file_size", INT, DEFAULT(25000000), .min = NO_MIN, ABOUT(RELOAD, "bytes after which a new file begins")),
 	OPT("log.mode", INT, .min = 0, .max = 511, ABOUT(RELOAD, "permissions of the file", .values = "octal, like 0644")),
 	OPT("log.loggers", MAP, ABOUT(RELOAD, "a level for each part: `patroni.dcs: DEBUG`")),
 	OPT("log.deduplicate_heartbeat_logs", BOOL, ABOUT(RELOAD, "leave out a `no action` line that repeats the one before")),
@@ -209,15 +232,15 @@ const struct schema_row schema_rows[] = {
 
 	OPT("bootstrap", SECTION),
 	REQ(DCS, SECTION),
-	OPT(DCS ".ttl", NUMBER, .min = 3, .patroni_min = 20, ABOUT(RELOAD, "seconds that the leader key lives without being renewed. 300 at most, and 20 at least while a member runs Patroni", .by_default = DEFAULT_AS_TEXT(DEFAULT_TTL_S))),
-	OPT(DCS ".loop_wait", NUMBER, .min = 1, ABOUT(RELOAD, "seconds between two decisions when nothing happens", .by_default = DEFAULT_AS_TEXT(DEFAULT_LOOP_WAIT_S))),
-	OPT(DCS ".retry_timeout", NUMBER, .min = 1, .patroni_min = 3, ABOUT(RELOAD, "seconds for which a request to the DCS is retried. 3 at least while a member runs Patroni", .by_default = DEFAULT_AS_TEXT(DEFAULT_RETRY_TIMEOUT_S))),
-	OPT(DCS ".maximum_lag_on_failover", NUMBER, ABOUT(RELOAD, "bytes that a member may be behind and still become leader", .by_default = DEFAULT_AS_TEXT(DEFAULT_MAXIMUM_LAG_ON_FAILOVER))),
-	OPT(DCS ".maximum_lag_on_syncnode", NUMBER, .min = -1, ABOUT(RELOAD, "a synchronous standby that is further behind is replaced", .values = "bytes; -1: off", .by_default = DEFAULT_AS_TEXT(DEFAULT_MAXIMUM_LAG_ON_SYNCNODE))),
-	OPT(DCS ".member_slots_ttl", NUMBER, .unit = "s", .patroni_units = true, ABOUT(RELOAD, "seconds for which the replication slot of an absent member is kept", .by_default = DEFAULT_AS_TEXT(DEFAULT_MEMBER_SLOTS_TTL_S))),
-	OPT(DCS ".slot_wal_budget", NUMBER, .unit = "MB", .min = SLOT_WAL_BUDGET_MIN_MB, .max = 2147483647, ABOUT(RELOAD, "a replication slot that retains more WAL is given up", .by_default = "no limit")),
-	OPT(DCS ".switchover_on_low_wal_space", BOOL, ABOUT(RELOAD, "a primary whose WAL volume is about to fill switches over to a replica with more space", .by_default = "true")),
-	OPT(DCS ".last_leader_timeout", NUMBER, .unit = "s", .max = 31536000, ABOUT(RELOAD, "seconds that a member which lacks WAL of the last leader waits for that leader before it takes over; 0: no wait", .by_default = "`ttl`")),
+	OPT(DCS ".ttl", NUMBER, FIELD_MS(SETTINGS, ttl_ms), DEFAULT(DEFAULT_TTL_S), .read_first = true, NEAREST(LIMIT_LEASE_MS / 1000), .min = 3, .patroni_min = 20, ABOUT(RELOAD, "seconds that the leader key lives without being renewed. 300 at most, and 20 at least while a member runs Patroni")),
+	OPT(DCS ".loop_wait", NUMBER, FIELD_MS(SETTINGS, loop_wait_ms), DEFAULT(DEFAULT_LOOP_WAIT_S), .read_first = true, NEAREST(0), .min = 1, ABOUT(RELOAD, "seconds between two decisions when nothing happens")),
+	OPT(DCS ".retry_timeout", NUMBER, FIELD_MS(SETTINGS, retry_timeout_ms), DEFAULT(DEFAULT_RETRY_TIMEOUT_S), .read_first = true, NEAREST(0), .min = 1, .patroni_min = 3, ABOUT(RELOAD, "seconds for which a request to the DCS is retried. 3 at least while a member runs Patroni")),
+	OPT(DCS ".maximum_lag_on_failover", NUMBER, FIELD(SETTINGS, maximum_lag_on_failover), DEFAULT(1048576), AS_GIVEN, ABOUT(RELOAD, "bytes that a member may be behind and still become leader")),
+	OPT(DCS ".maximum_lag_on_syncnode", NUMBER, FIELD(SETTINGS, maximum_lag_on_syncnode), DEFAULT(-1), AS_GIVEN, .min = -1, ABOUT(RELOAD, "a synchronous standby that is further behind is replaced", .values = "bytes; -1: off")),
+	OPT(DCS ".member_slots_ttl", NUMBER, FIELD_MS(SETTINGS, member_slots_ttl_ms), DEFAULT(1800), AS_GIVEN, .unit = "s", .patroni_units = true, ABOUT(RELOAD, "seconds for which the replication slot of an absent member is kept")),
+	OPT(DCS ".slot_wal_budget", NUMBER, FIELD_BYTES(SETTINGS, slot_wal_budget_bytes), .hooks = { .read = read_slot_wal_budget, .show = show_slot_wal_budget }, .unit = "MB", .min = SLOT_WAL_BUDGET_MIN_MB, .max = 2147483647, ABOUT(RELOAD, "a replication slot that retains more WAL is given up", .by_default = "no limit")),
+	OPT(DCS ".switchover_on_low_wal_space", BOOL, FIELD(SETTINGS, switchover_on_low_wal_space), DEFAULT(on), ABOUT(RELOAD, "a primary whose WAL volume is about to fill switches over to a replica with more space")),
+	OPT(DCS ".last_leader_timeout", NUMBER, FIELD_MS(SETTINGS, last_leader_timeout_ms), .hooks.derive_default = default_last_leader_timeout, .unit = "s", .max = 31536000, ABOUT(RELOAD, "seconds that a member which lacks WAL of the last leader waits for that leader before it takes over; 0: no wait", .by_default = "`ttl`")),
 	OPT(DCS ".postgresql", SECTION),
 	OPT(DCS ".postgresql.parameters", SECTION, .open = true, .pg = SCHEMA_PG_PARAMETERS),
 	OPT(PARAM "max_connections", NUMBER, .min = 1, .max = 262143, ABOUT(RESTART, "must be the same on all members, so only the dynamic configuration can set it; 25 at least", .by_default = DEFAULT_AS_TEXT(DEFAULT_MAX_CONNECTIONS))),
@@ -232,48 +255,48 @@ const struct schema_row schema_rows[] = {
 	OPT(DCS ".postgresql.pg_hba", TEXTS, .pg = SCHEMA_PG_HBA),
 	OPT(DCS ".postgresql.pg_ident", TEXTS, .pg = SCHEMA_PG_IDENT),
 	OPT(DCS ".postgresql.pg_ctl_timeout", NUMBER),
-	OPT(DCS ".postgresql.use_slots", BOOL, ABOUT(RELOAD, "members stream with replication slots", .by_default = DEFAULT_USE_SLOTS ? "on" : "off")),
+	OPT(DCS ".postgresql.use_slots", BOOL, FIELD(SETTINGS, use_slots), DEFAULT(on), ABOUT(RELOAD, "members stream with replication slots")),
 	ALSO(DCS ".postgresql.bin_dir", TEXT),
 	ALSO(DCS ".postgresql.bin_name", SECTION),
 	ALSO(DCS ".postgresql.bin_name.*", TEXT),
-	PG_ROWS(DCS ".postgresql", NO_ABOUT),
-	OPT(DCS ".primary_start_timeout", NUMBER, ABOUT(RELOAD, "seconds that a crashed primary may take to start before another member takes over; 0: at once", .by_default = DEFAULT_AS_TEXT(DEFAULT_PRIMARY_START_TIMEOUT_S))),
-	OPT(DCS ".primary_stop_timeout", NUMBER, ABOUT(RELOAD, "seconds that a stop of the primary may take in synchronous mode before it is killed; 0: no limit", .by_default = DEFAULT_AS_TEXT(DEFAULT_PRIMARY_STOP_TIMEOUT_S))),
-	OPT(DCS ".primary_hang_timeout", ANY, .check = check_hang_timeout, ABOUT(RELOAD, "how long PostgreSQL of the leader may fail to respond before another member takes over", .values = "seconds, 5 to 86400; 0: never", .by_default = "half of `ttl`, 5 at least")),
-	OPT(DCS ".primary_outage_timeout", ANY, .check = check_hang_timeout, ABOUT(RELOAD, "how long the leader may accept no commits before another member takes over; WAL recovery does not count", .values = "seconds, 5 to 86400; 0: never", .by_default = "`ttl`, " DEFAULT_AS_TEXT(DEFAULT_OUTAGE_TIMEOUT_MIN_S) " at least")),
-	OPT(DCS ".service_check_interval", ANY, .check = check_hang_timeout, ABOUT(RELOAD, "the time between two [service checks](service-checks.md)", .values = "seconds, 5 to 86400; 0: none", .by_default = "a third of `ttl`, 5 to " DEFAULT_AS_TEXT(DEFAULT_SERVICE_CHECK_MAX_S))),
+	PG_ROWS(DCS ".postgresql", NO_ABOUT, NO_FIELD),
+	OPT(DCS ".primary_start_timeout", NUMBER, FIELD_MS(SETTINGS, primary_start_timeout_ms), DEFAULT(300), AS_GIVEN, .old_name = "master_start_timeout", ABOUT(RELOAD, "seconds that a crashed primary may take to start before another member takes over; 0: at once")),
+	OPT(DCS ".primary_stop_timeout", NUMBER, FIELD_MS(SETTINGS, primary_stop_timeout_ms), DEFAULT(0), AS_GIVEN, .old_name = "master_stop_timeout", ABOUT(RELOAD, "seconds that a stop of the primary may take in synchronous mode before it is killed; 0: no limit")),
+	OPT(DCS ".primary_hang_timeout", ANY, FIELD_MS(SETTINGS, primary_hang_timeout_ms), .hooks.derive_default = default_hang_timeout, HANG_RANGE, ABOUT(RELOAD, "how long PostgreSQL of the leader may fail to respond before another member takes over", .values = HANG_VALUES "; 0: never", .by_default = "half of `ttl`, 5 at least")),
+	OPT(DCS ".primary_outage_timeout", ANY, FIELD_MS(SETTINGS, primary_outage_timeout_ms), .hooks.derive_default = default_outage_timeout, HANG_RANGE, ABOUT(RELOAD, "how long the leader may accept no commits before another member takes over; WAL recovery does not count", .values = HANG_VALUES "; 0: never", .by_default = "`ttl`, " DEFAULT_AS_TEXT(DEFAULT_OUTAGE_TIMEOUT_MIN_S) " at least")),
+	OPT(DCS ".service_check_interval", ANY, FIELD_MS(SETTINGS, service_check_interval_ms), .hooks.derive_default = default_service_check_interval, HANG_RANGE, ABOUT(RELOAD, "the time between two [service checks](service-checks.md)", .values = HANG_VALUES "; 0: none", .by_default = "a third of `ttl`, 5 to " DEFAULT_AS_TEXT(DEFAULT_SERVICE_CHECK_MAX_S))),
 	OPT(DCS ".ignore_conditions", TEXTS, ABOUT(RELOAD, "[conditions of the application](service-checks.md#what-the-application-sees) that are intended in this cluster", .values = "names of conditions")),
 	OPT(DCS ".standby_cluster", SECTION),
-	SOME(DCS ".standby_cluster.host", TEXT, ABOUT(RELOAD, "this cluster follows the primary there", .values = "host, or several with commas")),
-	SOME(DCS ".standby_cluster.port", ANY, .check = check_port_list, ABOUT(RELOAD, "its port", .values = "port, or one for each host with commas: `5432,5433`", .by_default = DEFAULT_AS_TEXT(DEFAULT_STANDBY_CLUSTER_PORT))),
+	SOME(DCS ".standby_cluster.host", TEXT, FIELD(SETTINGS, standby_host), ABOUT(RELOAD, "this cluster follows the primary there", .values = "host, or several with commas")),
+	SOME(DCS ".standby_cluster.port", ANY, FIELD(SETTINGS, standby_port), .check = check_port_list, ABOUT(RELOAD, "its port", .values = "port, or one for each host with commas: `5432,5433`", .by_default = DEFAULT_AS_TEXT(DEFAULT_STANDBY_CLUSTER_PORT))),
 	SOME(DCS ".standby_cluster.restore_command", TEXT, ABOUT(RELOAD, "fetches WAL from an archive")),
-	OPT(DCS ".standby_cluster.primary_slot_name", TEXT, ABOUT(RELOAD, "replication slot there; it has to exist")),
+	OPT(DCS ".standby_cluster.primary_slot_name", TEXT, FIELD(SETTINGS, standby_slot), ABOUT(RELOAD, "replication slot there; it has to exist")),
 	ALSO(DCS ".standby_cluster.rebuild", MAP, ABOUT(RELOAD, "the order of [`pgregentctl reinit --from-remote`](../by-hand/standby-clusters.md#build-it-again)", .values = "set by that command")),
 	OPT(DCS ".standby_cluster.create_replica_methods", TEXTS, ABOUT(NEXT, "how the first member of this cluster gets its base backup", .by_default = "`[basebackup]`")),
 	OPT(DCS ".standby_cluster.archive_cleanup_command", TEXT, ABOUT(RELOAD, "removes what is no longer needed there")),
 	OPT(DCS ".standby_cluster.recovery_min_apply_delay", TEXT, ABOUT(RELOAD, "the standby leader stays that far behind")),
-	OPT(DCS ".synchronous_mode", ANY, .check = check_synchronous_mode, ABOUT(RELOAD, "a commit is acknowledged when a standby has it, and only such a standby becomes leader", .values = "on, off, `quorum`", .by_default = "off")),
-	OPT(DCS ".synchronous_mode_strict", BOOL, ABOUT(RELOAD, "commits wait if there is no synchronous standby")),
-	OPT(DCS ".synchronous_node_count", NUMBER, .min = 1, ABOUT(RELOAD, "how many synchronous standbys. In quorum mode, the default of a cluster of `pgregent init` [follows its nodes](nodes.md#how-many-nodes-may-be-lost)", .by_default = DEFAULT_AS_TEXT(DEFAULT_SYNCHRONOUS_NODE_COUNT))),
-	OPT(DCS ".protect_commits", BOOL, ABOUT(RESTART, "clients see [no commit that the synchronous standbys lack](protect-commits.md)")),
-	OPT(DCS ".fast_failover", ANY, .check = check_fast_failover, ABOUT(RELOAD, "a lost leader is [replaced after this time](fast-failover.md), before its key expires", .values = "off, `observe`, or 1s to 10s, such as `1500ms`", .by_default = "off")),
-	OPT(DCS ".minimum_timeline", NUMBER, ABOUT(RELOAD, "the lowest ID that a promotion gives its timeline; one promotion skips at most 64 IDs for it. `promote-cluster` sets it when [a site is lost](second-site.md#when-a-site-is-lost)", .by_default = "0")),
-	OPT(DCS ".site_promotion", NUMBER, ABOUT(RELOAD, "shows which of [two sites](second-site.md#when-a-site-is-lost) was promoted last. The agents maintain it; do not change it, or copy it to the other site", .by_default = "0")),
-	ALSO(DCS ".max_timelines_history", NUMBER, ABOUT(RELOAD, "promotions that `pgregentctl history` keeps; 0: all", .by_default = DEFAULT_AS_TEXT(DEFAULT_MAX_TIMELINES_HISTORY))),
-	ALSO(DCS ".check_timeline", BOOL, ABOUT(RELOAD, "only members on the newest timeline may become leader")),
+	OPT(DCS ".synchronous_mode", ANY, FIELD(SETTINGS, sync_mode), DEFAULT(off), .hooks = { .read = read_sync_mode, .show = show_sync_mode }, .check = check_synchronous_mode, ABOUT(RELOAD, "a commit is acknowledged when a standby has it, and only such a standby becomes leader", .values = "on, off, `quorum`")),
+	OPT(DCS ".synchronous_mode_strict", BOOL, FIELD(SETTINGS, sync_strict), ABOUT(RELOAD, "commits wait if there is no synchronous standby")),
+	OPT(DCS ".synchronous_node_count", NUMBER, FIELD(SETTINGS, sync_node_count), DEFAULT(1), NEAREST(LIMIT_MEMBERS), .hooks.derive_default = default_sync_node_count, .min = 1, ABOUT(RELOAD, "how many synchronous standbys. In quorum mode, the default of a cluster of `pgregent init` [follows its nodes](nodes.md#how-many-nodes-may-be-lost)")),
+	OPT(DCS ".protect_commits", BOOL, FIELD(SETTINGS, protect_commits), ABOUT(RESTART, "clients see [no commit that the synchronous standbys lack](protect-commits.md)")),
+	OPT(DCS ".fast_failover", ANY, FIELD(SETTINGS, fast_failover_ms), DEFAULT(off), .hooks = { .read = read_fast_failover, .show = show_fast_failover }, .check = check_fast_failover, ABOUT(RELOAD, "a lost leader is [replaced after this time](fast-failover.md), before its key expires", .values = "off, `observe`, or 1s to 10s, such as `1500ms`")),
+	OPT(DCS ".minimum_timeline", NUMBER, FIELD(SETTINGS, minimum_timeline), DEFAULT(0), AS_GIVEN, ABOUT(RELOAD, "the lowest ID that a promotion gives its timeline; one promotion skips at most 64 IDs for it. `promote-cluster` sets it when [a site is lost](second-site.md#when-a-site-is-lost)")),
+	OPT(DCS ".site_promotion", NUMBER, FIELD(SETTINGS, site_promotion), DEFAULT(0), .hooks.read = read_site_promotion, ABOUT(RELOAD, "shows which of [two sites](second-site.md#when-a-site-is-lost) was promoted last. The agents maintain it; do not change it, or copy it to the other site")),
+	ALSO(DCS ".max_timelines_history", NUMBER, FIELD(SETTINGS, max_timelines_history), DEFAULT(0), AS_GIVEN, ABOUT(RELOAD, "promotions that `pgregentctl history` keeps; 0: all")),
+	ALSO(DCS ".check_timeline", BOOL, FIELD(SETTINGS, check_timeline), ABOUT(RELOAD, "only members on the newest timeline may become leader")),
 	ALSO(DCS ".master_start_timeout", NUMBER, .old = true),
 	ALSO(DCS ".master_stop_timeout", NUMBER, .old = true),
-	ALSO(DCS ".primary_race_backoff", NUMBER, ABOUT(RELOAD, "seconds that replicas which still receive WAL wait before they compete for the leader key", .by_default = DEFAULT_AS_TEXT(DEFAULT_PRIMARY_RACE_BACKOFF_S))),
-	ALSO(DCS ".failsafe_mode", BOOL, ABOUT(RELOAD, "the primary keeps running without the DCS as long as it reaches all members")),
-	ALSO(DCS ".pause", BOOL, ABOUT(RELOAD, "maintenance mode: `pgregentctl pause` and `resume` set it")),
-	ALSO(DCS ".pause_enforce", BOOL, ABOUT(RELOAD, "the lease is enforced in maintenance mode, too")),
+	ALSO(DCS ".primary_race_backoff", NUMBER, FIELD_MS(SETTINGS, primary_race_backoff_ms), DEFAULT(0), AS_GIVEN, ABOUT(RELOAD, "seconds that replicas which still receive WAL wait before they compete for the leader key")),
+	ALSO(DCS ".failsafe_mode", BOOL, FIELD(SETTINGS, failsafe_mode), ABOUT(RELOAD, "the primary keeps running without the DCS as long as it reaches all members")),
+	ALSO(DCS ".pause", BOOL, FIELD(SETTINGS, pause), ABOUT(RELOAD, "maintenance mode: `pgregentctl pause` and `resume` set it")),
+	ALSO(DCS ".pause_enforce", BOOL, FIELD(SETTINGS, pause_enforce), ABOUT(RELOAD, "the lease is enforced in maintenance mode, too")),
 	ALSO(DCS ".major_versions", MAP, ABOUT(RELOAD, "PostgreSQL's major version for each system identifier, so that a new replica gets the right programs after `pgregentctl reinit --from-remote`", .values = "set by that command")),
 	ALSO(DCS ".stopped_cluster", SECTION),
 	ALSO(DCS ".stopped_cluster.since", TEXT, ABOUT(RELOAD, "the cluster [is stopped](routine-tasks.md#stopping-postgresql): `pgregentctl stop` and `start` set the section", .values = "the time of the stop")),
 	ALSO(DCS ".stopped_cluster.leader", TEXT, ABOUT(RELOAD, "the member that led then, and leads again after the start")),
 	ALSO(DCS ".stopped_members", SECTION),
 	ALSO(DCS ".stopped_members.*", TEXT, ABOUT(RELOAD, "PostgreSQL of the member with this name is stopped by `pgregentctl stop`", .values = "the time of the stop")),
-	ALSO(DCS ".manage_synchronized_standby_slots", BOOL, ABOUT(RELOAD, "`synchronized_standby_slots` names the members that could be promoted; PostgreSQL 17 and later")),
+	ALSO(DCS ".manage_synchronized_standby_slots", BOOL, FIELD(SETTINGS, manage_standby_slots), ABOUT(RELOAD, "`synchronized_standby_slots` names the members that could be promoted; PostgreSQL 17 and later")),
 	SLOT_ROWS(DCS ".slots", ABOUT),
 	SLOT_ROWS(DCS ".permanent_replication_slots", NO_ABOUT),
 	SLOT_ROWS(DCS ".permanent_slots", NO_ABOUT),
@@ -415,13 +438,13 @@ const struct schema_row schema_rows[] = {
 	OPT("postgresql.parameters.unix_socket_directories", TEXT, .pg = SCHEMA_PG_VALUE, ABOUT(RESTART, "the agent uses the first one, see `use_unix_socket`")),
 	OPT("postgresql.pg_hba", TEXTS, .pg = SCHEMA_PG_HBA, ABOUT(RELOAD, "the whole file; in a cluster of `init` the agent adds the rules that the nodes need", .values = "lines of pg_hba.conf")),
 	OPT("postgresql.pg_ident", TEXTS, .pg = SCHEMA_PG_IDENT, ABOUT(RELOAD, "the whole file", .values = "lines of pg_ident.conf")),
-	OPT("postgresql.pg_ctl_timeout", NUMBER, ABOUT(NEXT, "seconds that a start or a stop may take", .by_default = DEFAULT_AS_TEXT(DEFAULT_PG_CTL_TIMEOUT_S))),
-	OPT("postgresql.use_pg_rewind", BOOL, ABOUT(NEXT, "a member on a diverged timeline is rewound; needs data checksums or `wal_log_hints`")),
+	OPT("postgresql.pg_ctl_timeout", NUMBER, DEFAULT(60), ABOUT(NEXT, "seconds that a start or a stop may take")),
+	OPT("postgresql.use_pg_rewind", BOOL, FIELD(SETTINGS, use_pg_rewind), ABOUT(NEXT, "a member on a diverged timeline is rewound; needs data checksums or `wal_log_hints`")),
 	OPT("postgresql.rewind", OPTIONS, ABOUT(NEXT, "more options for pg_rewind", .values = "list like `- progress`")),
 	OPT("postgresql.basebackup", OPTIONS, ABOUT(NEXT, "more options for pg_basebackup", .values = "list like `- checkpoint: fast`")),
 	ALSO("postgresql.config_dir", TEXT, ABOUT(AGENT, "where postgresql.conf, pg_hba.conf and pg_ident.conf are", .values = "directory", .by_default = "`data_dir`")),
 	ALSO("postgresql.pgpass", TEXT, .check = check_pgpass, ABOUT(AGENT, "password file that the agent writes", .values = "file", .by_default = "`~/pgpass`")),
-	PG_ROWS("postgresql", ABOUT),
+	PG_ROWS("postgresql", ABOUT, FIELD),
 	/* Spellings from before 1.0. */
 	ALSO("postgresql.name", TEXT, .old = true),
 	ALSO("postgresql.superuser", MAP, .old = true),
@@ -431,20 +454,20 @@ const struct schema_row schema_rows[] = {
 	OPT("pooler", SECTION),
 	REQ("pooler.listen", CHECK, .check = check_listen_many, ABOUT(RELOAD, "the write port, which leads to the leader. A change restarts that PgBouncer and disconnects its clients", .values = "HOST[,HOST]:PORT")),
 	OPT("pooler.read_listen", CHECK, .check = check_listen_many, ABOUT(RELOAD, "the read port, which leads to a streaming replica, or to the leader if there is none", .values = "HOST[,HOST]:PORT", .by_default = "no read port")),
-	OPT("pooler.read_max_lag", NUMBER, .unit = "MB", .max = INT32_MAX, ABOUT(RELOAD, "the read port avoids a replica that has more WAL to replay; 0: no limit", .by_default = "0")),
-	OPT("pooler.drain_timeout", NUMBER, .unit = "s", .min = 1, .max = 60, ABOUT(RELOAD, "how long a transaction may last without holding back a switchover or a restart of this member", .by_default = DEFAULT_AS_TEXT(POOLER_DEFAULT_DRAIN_S))),
+	OPT("pooler.read_max_lag", NUMBER, FIELD_BYTES(POOLER, read_max_lag), DEFAULT(0), .unit = "MB", .max = INT32_MAX, ABOUT(RELOAD, "the read port avoids a replica that has more WAL to replay; 0: no limit")),
+	OPT("pooler.drain_timeout", NUMBER, FIELD_MS(POOLER, drain_ms), DEFAULT(2), .unit = "s", .min = 1, .max = 60, ABOUT(RELOAD, "how long a transaction may last without holding back a switchover or a restart of this member")),
 	REQ("pooler.authentication", SECTION),
-	OPT("pooler.authentication.username", TEXT, ABOUT(RELOAD, "the role with which PgBouncer looks up passwords. The primary creates it", .by_default = POOLER_DEFAULT_USER)),
-	REQ("pooler.authentication.password", TEXT, ABOUT(RELOAD, "its password, the same on all members")),
-	OPT("pooler.authentication.sslmode", ENUM, .words = "disable|allow|prefer|require|verify-ca|verify-full", ABOUT(RELOAD, "TLS of all connections from PgBouncer to PostgreSQL", .by_default = "prefer")),
-	OPT("pooler.authentication.sslrootcert", TEXT, ABOUT(RELOAD, "the authorities of PostgreSQL's certificates", .values = "file")),
-	OPT("pooler.authentication.sslcert", TEXT, ABOUT(RELOAD, "client certificate of those connections", .values = "file")),
-	OPT("pooler.authentication.sslkey", TEXT, ABOUT(RELOAD, "its key", .values = "file")),
+	OPT("pooler.authentication.username", TEXT, FIELD(POOLER, user), .default_value = POOLER_DEFAULT_USER, ABOUT(RELOAD, "the role with which PgBouncer looks up passwords. The primary creates it")),
+	REQ("pooler.authentication.password", TEXT, FIELD(POOLER, password), ABOUT(RELOAD, "its password, the same on all members")),
+	OPT("pooler.authentication.sslmode", ENUM, FIELD(POOLER, sslmode), .words = "disable|allow|prefer|require|verify-ca|verify-full", ABOUT(RELOAD, "TLS of all connections from PgBouncer to PostgreSQL", .by_default = "prefer")),
+	OPT("pooler.authentication.sslrootcert", TEXT, FIELD(POOLER, sslrootcert), ABOUT(RELOAD, "the authorities of PostgreSQL's certificates", .values = "file")),
+	OPT("pooler.authentication.sslcert", TEXT, FIELD(POOLER, sslcert), ABOUT(RELOAD, "client certificate of those connections", .values = "file")),
+	OPT("pooler.authentication.sslkey", TEXT, FIELD(POOLER, sslkey), ABOUT(RELOAD, "its key", .values = "file")),
 	OPT("pooler.authentication.method", ENUM, .words = "password|cert", ABOUT(RELOAD, "with `cert` the role logs in to PostgreSQL with `sslcert`, and the agent adds that rule to `postgresql.pg_hba`", .by_default = "password")),
-	OPT("pooler.use_pg_hba", BOOL, ABOUT(RELOAD, "PgBouncer admits only the clients that `postgresql.pg_hba` admits with a password")),
-	OPT("pooler.limit_connections", BOOL, ABOUT(RELOAD, "the poolers share `max_connections` among themselves and the databases")),
-	OPT("pooler.list_databases", BOOL, ABOUT(RELOAD, "PgBouncer before 1.22 is given the names of the databases, so that a mistyped one gets an error")),
-	OPT("pooler.allow_superusers", BOOL, ABOUT(RELOAD, "superusers and replication roles may log in through the poolers. The primary's value counts")),
+	OPT("pooler.use_pg_hba", BOOL, FIELD(POOLER, use_pg_hba), ABOUT(RELOAD, "PgBouncer admits only the clients that `postgresql.pg_hba` admits with a password")),
+	OPT("pooler.limit_connections", BOOL, FIELD(POOLER, limit_connections), ABOUT(RELOAD, "the poolers share `max_connections` among themselves and the databases")),
+	OPT("pooler.list_databases", BOOL, FIELD(POOLER, list_databases), ABOUT(RELOAD, "PgBouncer before 1.22 is given the names of the databases, so that a mistyped one gets an error")),
+	OPT("pooler.allow_superusers", BOOL, FIELD(POOLER, allow_superusers), ABOUT(RELOAD, "superusers and replication roles may log in through the poolers. The primary's value counts")),
 	OPT("pooler.parameters", MAP, ABOUT(RELOAD, "settings of PgBouncer's section `[pgbouncer]`, for both ports", .values = "map")),
 	OPT("pooler.program", TEXT, ABOUT(RELOAD, "PgBouncer 1.18 or later. A change restarts it and disconnects its clients", .values = "file", .by_default = "`pgbouncer` in `PATH` or `/usr/sbin`")),
 
@@ -462,26 +485,26 @@ const struct schema_row schema_rows[] = {
 	OPT("backup.stanza", TEXT, ABOUT(RELOAD, "the name of this cluster in the repository", .by_default = "`scope`")),
 	OPT("backup.s3", SECTION),
 	OPT("backup.s3.endpoint", TEXT, ABOUT(RELOAD, "the server, with TLS", .values = "HOST[:PORT]")),
-	OPT("backup.s3.region", TEXT, ABOUT(RELOAD, "the region of the bucket", .by_default = "us-east-1")),
+	OPT("backup.s3.region", TEXT, .default_value = "us-east-1", ABOUT(RELOAD, "the region of the bucket")),
 	OPT("backup.s3.access_key", TEXT, ABOUT(RELOAD, "the ID of the key")),
 	OPT("backup.s3.secret_key", TEXT, ABOUT(RELOAD, "its secret")),
 	OPT("backup.s3.uri_style", ENUM, .words = "host|path", ABOUT(RELOAD, "`path` for a server without a host name for each bucket", .by_default = "host")),
 	OPT("backup.s3.ca_file", TEXT, ABOUT(RELOAD, "the authorities of the server's certificate", .values = "file", .by_default = "the system's")),
 	OPT("backup.cipher_pass", TEXT, ABOUT(RELOAD, "encrypts the repository. It cannot be added, changed or recovered later", .by_default = "no encryption")),
 	OPT("backup.options", MAP, ABOUT(RELOAD, "further options of pgBackRest, such as `process-max`", .values = "map")),
-	OPT("backup.interval", NUMBER, .unit = "s", ABOUT(RELOAD, "time between backups, in seconds if it has no unit; 0: only `pgregentctl backup now`", .by_default = "1d")),
-	OPT("backup.full_interval", NUMBER, .unit = "s", ABOUT(RELOAD, "time between full backups, in seconds if it has no unit. The others are differential", .by_default = "7d")),
+	OPT("backup.interval", NUMBER, FIELD(BACKUP, interval_s), DEFAULT(1d), .unit = "s", .max = YEAR_S, ABOUT(RELOAD, "time between backups, in seconds if it has no unit; 0: only `pgregentctl backup now`")),
+	OPT("backup.full_interval", NUMBER, FIELD(BACKUP, full_interval_s), DEFAULT(7d), .unit = "s", .max = YEAR_S, ABOUT(RELOAD, "time between full backups, in seconds if it has no unit. The others are differential")),
 	OPT("backup.start_time", TEXT, ABOUT(RELOAD, "the time of day from which the intervals count", .values = "HH:MM in UTC", .by_default = "00:00")),
 	OPT("backup.retention", ANY, .check = check_retention, ABOUT(RELOAD, "the time that stays recoverable, or the number of sound full backups to keep", .values = "time in `h`, `d` or `w`; or 1 to 9999", .by_default = DEFAULT_AS_TEXT(RETENTION_DEFAULT_DAYS) "d, and 2 full backups at least")),
-	OPT("backup.max_age", NUMBER, .unit = "s", ABOUT(RELOAD, "an older last backup is the condition `backup_too_old`; 0: no limit", .by_default = "twice `interval`")),
-	OPT("backup.verify_interval", NUMBER, .unit = "s", ABOUT(RELOAD, "time between [verifications](backup.md#verification) by a restore; 0: only `pgregentctl backup verify`", .by_default = "0; `pgregent init` writes 7d")),
-	OPT("backup.timeout", NUMBER, .unit = "s", .min = 1, ABOUT(RELOAD, "limit for a backup, for the restore of its files, and for WAL replay", .by_default = "1d")),
-	OPT("backup.fetch_timeout", NUMBER, .unit = "s", .min = 1, .max = 3600, ABOUT(RELOAD, "a standby that needs longer for one WAL file does without the archive for a minute", .by_default = DEFAULT_AS_TEXT(BACKUP_DEFAULT_FETCH_TIMEOUT_S))),
+	OPT("backup.max_age", NUMBER, FIELD(BACKUP, max_age_s), .hooks.derive_default = default_backup_max_age, .unit = "s", .max = YEAR_S, ABOUT(RELOAD, "an older last backup is the condition `backup_too_old`; 0: no limit", .by_default = "twice `interval`")),
+	OPT("backup.verify_interval", NUMBER, FIELD(BACKUP, verify_interval_s), DEFAULT(0), .unit = "s", .max = YEAR_S, ABOUT(RELOAD, "time between [verifications](backup.md#verification) by a restore; 0: only `pgregentctl backup verify`", .by_default = "0; `pgregent init` writes 7d")),
+	OPT("backup.timeout", NUMBER, FIELD(BACKUP, timeout_s), DEFAULT(1d), .unit = "s", .min = 1, .max = YEAR_S, ABOUT(RELOAD, "limit for a backup, for the restore of its files, and for WAL replay")),
+	OPT("backup.fetch_timeout", NUMBER, FIELD(BACKUP, fetch_timeout_s), DEFAULT(10), .unit = "s", .min = 1, .max = 3600, ABOUT(RELOAD, "a standby that needs longer for one WAL file does without the archive for a minute")),
 	OPT("backup.program", TEXT, ABOUT(RELOAD, "pgBackRest 2.45 or later", .values = "file", .by_default = "`pgbackrest` in `PATH`")),
 	OPT("backup.bootstrap_from", SECTION),
-	OPT("backup.bootstrap_from.to", TEXT, ABOUT(CLUSTER, "the target of the recovery", .values = "`latest`, an LSN, the label of a backup, or a time with its zone", .by_default = "latest")),
-	OPT("backup.bootstrap_from.timeline", NUMBER, .min = 1, .max = UINT32_MAX, ABOUT(CLUSTER, "the timeline of the target", .by_default = "the one that was current then")),
-	OPT("backup.bootstrap_from.version", NUMBER, .min = 10, .max = 99, ABOUT(CLUSTER, "restores the data of this major version, also if the original ran another one later", .by_default = "the one that the original ran at the target")),
+	OPT("backup.bootstrap_from.to", TEXT, DEFAULT(latest), ABOUT(CLUSTER, "the target of the recovery", .values = "`latest`, an LSN, the label of a backup, or a time with its zone")),
+	OPT("backup.bootstrap_from.timeline", NUMBER, FIELD(BACKUP, source_timeline), .min = 1, .max = UINT32_MAX, ABOUT(CLUSTER, "the timeline of the target", .by_default = "the one that was current then")),
+	OPT("backup.bootstrap_from.version", NUMBER, FIELD(BACKUP, source_version), .min = 10, .max = 99, ABOUT(CLUSTER, "restores the data of this major version, also if the original ran another one later", .by_default = "the one that the original ran at the target")),
 	OPT("backup.bootstrap_from.settings", ENUM, .words = "merge|original|own", ABOUT(CLUSTER, "`merge`: the original's dynamic configuration, with `bootstrap.dcs` taking precedence; `original`: the original's takes precedence; `own`: only `bootstrap.dcs`", .by_default = "merge")),
 	OPT("backup.bootstrap_from.repository", TEXT, ABOUT(CLUSTER, "the repository of the original. With it, `s3`, `cipher_pass` and `options` are not taken from the section either", .values = "absolute path, or `s3://BUCKET/PATH`", .by_default = "`backup.repository`")),
 	OPT("backup.bootstrap_from.stanza", TEXT, ABOUT(CLUSTER, "the name of the original in its repository", .by_default = "`backup.stanza`")),
@@ -496,98 +519,20 @@ const struct schema_row schema_rows[] = {
 	OPT("backup.bootstrap_from.options", MAP, ABOUT(CLUSTER, "as above, for the original")),
 
 	OPT("watchdog", SECTION),
-	OPT("watchdog.mode", ANY, .check = check_watchdog_mode, ABOUT(RELOAD, "a hardware watchdog resets the machine if nothing else stops a primary in time; `required`: a member without one cannot be the leader", .values = "`automatic`, `required`, `off`", .by_default = "automatic")),
-	OPT("watchdog.device", TEXT, ABOUT(RELOAD, "the device", .values = "file", .by_default = DEFAULT_WATCHDOG_DEVICE)),
+	OPT("watchdog.mode", ANY, FIELD(SETTINGS, watchdog_mode), DEFAULT(automatic), .hooks.read = read_watchdog_mode, .check = check_watchdog_mode, ABOUT(RELOAD, "a hardware watchdog resets the machine if nothing else stops a primary in time; `required`: a member without one cannot be the leader", .values = "`automatic`, `required`, `off`")),
+	OPT("watchdog.device", TEXT, .default_value = "/dev/watchdog", ABOUT(RELOAD, "the device", .values = "file")),
 	ALSO("watchdog.driver", TEXT, ABOUT(RELOAD, "`testing` for an ordinary file or pipe in place of the device")),
-	OPT("watchdog.safety_margin", INT, .min = -1, ABOUT(RELOAD, "seconds between its reset and the end of the lease, 1 at least; -1: half of the lease", .by_default = DEFAULT_AS_TEXT(DEFAULT_WATCHDOG_SAFETY_MARGIN_S))),
+	OPT("watchdog.safety_margin", INT, FIELD_MS(SETTINGS, watchdog_margin_ms), DEFAULT(5), NEAREST(SETTING_SECONDS_MAX), .hooks = { .read = read_watchdog_margin, .show = show_watchdog_margin }, .min = -1, ABOUT(RELOAD, "seconds between its reset and the end of the lease, 1 at least; -1: half of the lease")),
 
 	OPT("tags", SECTION, .open = true),
-	ONE("tags.nofailover", BOOL, ABOUT(RELOAD, "never becomes leader")),
-	ONE("tags.failover_priority", INT, ABOUT(RELOAD, "among members with the same LSN, the one with the higher number is promoted; 0: never", .by_default = DEFAULT_AS_TEXT(DEFAULT_TAG_PRIORITY))),
-	OPT("tags.clonefrom", BOOL, ABOUT(RELOAD, "new replicas take their base backup from this member rather than from the leader")),
-	OPT("tags.noloadbalance", BOOL, ABOUT(RELOAD, "`GET /replica` answers 503")),
-	OPT("tags.replicatefrom", TEXT, ABOUT(RELOAD, "streams from that member instead of the leader", .values = "name of a member")),
-	ONE("tags.nosync", BOOL, ABOUT(RELOAD, "never a synchronous standby")),
-	ONE("tags.sync_priority", INT, ABOUT(RELOAD, "the higher number is chosen first as synchronous standby; 0: never", .by_default = DEFAULT_AS_TEXT(DEFAULT_TAG_PRIORITY))),
-	OPT("tags.nostream", BOOL, ABOUT(RELOAD, "gets WAL only from the archive")),
+	ONE("tags.nofailover", BOOL, FIELD(SETTINGS, tags.nofailover), .hooks.derive_default = default_nofailover, ABOUT(RELOAD, "never becomes leader")),
+	ONE("tags.failover_priority", INT, FIELD(SETTINGS, tags.failover_priority), DEFAULT(DEFAULT_TAG_PRIORITY), NEAREST(1000000), ABOUT(RELOAD, "among members with the same LSN, the one with the higher number is promoted; 0: never")),
+	OPT("tags.clonefrom", BOOL, FIELD(SETTINGS, tags.clonefrom), ABOUT(RELOAD, "new replicas take their base backup from this member rather than from the leader")),
+	OPT("tags.noloadbalance", BOOL, FIELD(SETTINGS, tags.noloadbalance), ABOUT(RELOAD, "`GET /replica` answers 503")),
+	OPT("tags.replicatefrom", TEXT, FIELD(SETTINGS, tags.replicatefrom), ABOUT(RELOAD, "streams from that member instead of the leader", .values = "name of a member")),
+	ONE("tags.nosync", BOOL, FIELD(SETTINGS, tags.nosync), .hooks.derive_default = default_nosync, ABOUT(RELOAD, "never a synchronous standby")),
+	ONE("tags.sync_priority", INT, FIELD(SETTINGS, tags.sync_priority), DEFAULT(DEFAULT_TAG_PRIORITY), NEAREST(1000000), ABOUT(RELOAD, "the higher number is chosen first as synchronous standby; 0: never")),
+	OPT("tags.nostream", BOOL, FIELD(SETTINGS, tags.nostream), ABOUT(RELOAD, "gets WAL only from the archive")),
 };
 /* clang-format on */
 const unsigned schema_row_count = ARRAY_LEN(schema_rows);
-
-bool schema_parse_number(const struct schema_row *row, const char *text, int64_t *out)
-{
-	return row->patroni_units ? value_parse_int(text, row->unit, out)
-				  : quantity_parse(text, row->unit, out);
-}
-
-const char *schema_last_key(const char *path)
-{
-	const char *dot = strrchr(path, '.');
-	return dot != NULL ? dot + 1 : path;
-}
-
-bool schema_matches(const char *row, const char *path)
-{
-	while (*row != '\0' && *path != '\0') {
-		if (row[0] == '*' && path[0] != '*') {
-			row++;
-			path += strcspn(path, ".");
-		} else if (*row++ != *path++) {
-			return false;
-		}
-	}
-	return *row == *path;
-}
-
-const struct schema_row *schema_find(const char *path)
-{
-	for (unsigned i = 0; i < schema_row_count; i++) {
-		if (schema_matches(schema_rows[i].path, path))
-			return &schema_rows[i];
-	}
-	return NULL;
-}
-
-static const struct about *own_about(const char *path)
-{
-	for (unsigned i = 0; i < schema_row_count; i++) {
-		if (strcmp(schema_rows[i].path, path) == 0)
-			return schema_rows[i].about;
-	}
-	return NULL;
-}
-
-/* Places where the same setting may stand as well, and where it is described. */
-static const struct {
-	const char *from, *to;
-} same[] = {
-	{ "bootstrap.dcs.postgresql.", "postgresql." },
-	{ "bootstrap.dcs.permanent_replication_slots.", "bootstrap.dcs.slots." },
-	{ "bootstrap.dcs.permanent_slots.", "bootstrap.dcs.slots." },
-	{ "bootstrap.post_init", "bootstrap.post_bootstrap" },
-	{ "postgresql.authentication.replication.", "postgresql.authentication.superuser." },
-	{ "postgresql.authentication.rewind.", "postgresql.authentication.superuser." },
-	{ "etcd.", "etcd3." },
-	{ "exhibitor.", "zookeeper." },
-};
-
-const struct about *schema_about(const char *path)
-{
-	char at[128];
-	const struct about *a = own_about(path);
-	for (unsigned i = 0; a == NULL && i < ARRAY_LEN(same); i++) {
-		if (str_starts(path, same[i].from) &&
-			str_format(at, sizeof(at), "%s%s", same[i].to, path + strlen(same[i].from)))
-			return schema_about(at);
-	}
-	if (a != NULL)
-		return a;
-	/* Each role has its own: the primary's is described. */
-	const char *role = strstr(path, "_replica");
-	if (role == NULL || role[strlen("_replica")] != '\0')
-		role = strstr(path, "_standby_leader");
-	if (role != NULL && str_format(at, sizeof(at), "%.*s_primary", (int)(role - path), path))
-		return own_about(at);
-	return str_starts(path, "postgresql.bin_name.") ? own_about("postgresql.bin_name.postgres")
-							: NULL;
-}

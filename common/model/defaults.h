@@ -1,7 +1,7 @@
-/* Defaults of settings: the code that reads a setting, the sample configuration and the table in
- * common/config/schema.c take them from here. A default that is only a branch in the reading code,
- * as for most switches, is not listed. The file is in common/model because the DCS backends may not
- * include common/config. */
+/* Defaults that code needs which cannot use the table of settings (common/config/schema.c), such as
+ * the DCS backends and the HA rules. The table refers to them. Any other default is only in its
+ * row.
+ */
 #pragma once
 
 /* A numeric default as a string literal. Numbers below must therefore be plain literals. */
@@ -9,22 +9,13 @@
 #define DEFAULT_AS_TEXT_(number) #number
 
 /* Dynamic configuration. */
-#define DEFAULT_TTL_S			30
-#define DEFAULT_LOOP_WAIT_S		10
-#define DEFAULT_RETRY_TIMEOUT_S		10
-#define DEFAULT_MAXIMUM_LAG_ON_FAILOVER 1048576
-#define DEFAULT_MAXIMUM_LAG_ON_SYNCNODE -1
-#define DEFAULT_MAX_TIMELINES_HISTORY	0
-#define DEFAULT_PRIMARY_START_TIMEOUT_S 300
-#define DEFAULT_OUTAGE_TIMEOUT_MIN_S	20 /* the default is ttl, if that is longer */
-#define DEFAULT_SERVICE_CHECK_MAX_S	15
-#define DEFAULT_PRIMARY_STOP_TIMEOUT_S	0
-#define DEFAULT_PRIMARY_RACE_BACKOFF_S	0
-#define DEFAULT_SYNCHRONOUS_NODE_COUNT	1
-#define DEFAULT_MEMBER_SLOTS_TTL_S	1800
-#define SLOT_WAL_BUDGET_MIN_MB		128 /* a replica that keeps up retains some WAL, too */
-#define DEFAULT_STANDBY_CLUSTER_PORT	5432
-#define DEFAULT_USE_SLOTS		1
+#define DEFAULT_TTL_S		     30
+#define DEFAULT_LOOP_WAIT_S	     10
+#define DEFAULT_RETRY_TIMEOUT_S	     10
+#define DEFAULT_OUTAGE_TIMEOUT_MIN_S 20 /* the default is ttl, if that is longer */
+#define DEFAULT_SERVICE_CHECK_MAX_S  15
+#define SLOT_WAL_BUDGET_MIN_MB	     128 /* a replica that keeps up retains some WAL, too */
+#define DEFAULT_STANDBY_CLUSTER_PORT 5432
 
 /* Parameters of PostgreSQL that all members share. */
 #define DEFAULT_MAX_CONNECTIONS		  100
@@ -40,21 +31,14 @@
 #define DEFAULT_WAL_KEEP_SEGMENTS	  8
 
 /* The member. */
-#define DEFAULT_NAMESPACE		 "service"
-#define DEFAULT_LOG_TYPE		 "plain"
-#define DEFAULT_LOG_LEVEL		 "INFO"
-#define DEFAULT_LOG_TRACEBACK_LEVEL	 "ERROR"
-#define DEFAULT_LOG_FORMAT		 "%(asctime)s %(levelname)s: %(message)s"
-#define DEFAULT_LOG_MAX_QUEUE_SIZE	 1000
-#define DEFAULT_LOG_FILE_NUM		 4
-#define DEFAULT_LOG_FILE_SIZE		 25000000
-#define DEFAULT_REQUEST_QUEUE_SIZE	 128
-#define DEFAULT_DATABASE		 "postgres"
-#define DEFAULT_CONFIG_BASE_NAME	 "postgresql"
-#define DEFAULT_PG_CTL_TIMEOUT_S	 60
-#define DEFAULT_WATCHDOG_DEVICE		 "/dev/watchdog"
-#define DEFAULT_WATCHDOG_SAFETY_MARGIN_S 5
-#define DEFAULT_TAG_PRIORITY		 1
+#define DEFAULT_NAMESPACE	    "service"
+#define DEFAULT_LOG_TYPE	    "plain"
+#define DEFAULT_LOG_LEVEL	    "INFO"
+#define DEFAULT_LOG_TRACEBACK_LEVEL "ERROR"
+#define DEFAULT_LOG_FORMAT	    "%(asctime)s %(levelname)s: %(message)s"
+#define DEFAULT_REQUEST_QUEUE_SIZE  128
+#define DEFAULT_DATABASE	    "postgres"
+#define DEFAULT_TAG_PRIORITY	    1
 
 /* DCS backends. */
 #define DEFAULT_CONSUL_HOST			"127.0.0.1"

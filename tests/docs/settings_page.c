@@ -120,7 +120,7 @@ static bool is_needed(const struct schema_row *row)
 {
 	char above[128];
 	const char *dot = strrchr(row->path, '.');
-	if (row->need != SCHEMA_REQUIRED || row->about->by_default != NULL)
+	if (row->need != SCHEMA_REQUIRED || schema_default_text(row) != NULL)
 		return false;
 	const struct schema_row *section =
 		dot != NULL && str_copy_n(
@@ -144,11 +144,12 @@ static unsigned rows_of(const struct section *s, const struct schema_row **out)
 static void print_row(const struct section *s, const struct schema_row *row)
 {
 	const struct about *a = row->about;
+	const char *by_default = schema_default_text(row);
 	const char *implied = row->type == SCHEMA_BOOL ? "off" : "";
 	printf("| `%s`%s | ", row->path + strlen(s->prefix), is_needed(row) ? " (needed)" : "");
 	print_values(row);
-	printf(" | %s | %s | %s |\n", a->by_default != NULL ? a->by_default : implied,
-		when[a->when], a->says);
+	printf(" | %s | %s | %s |\n", by_default != NULL ? by_default : implied, when[a->when],
+		a->says);
 }
 
 static void print_section(const struct section *s)

@@ -5,11 +5,11 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "common/config/load/setting.h"
 #include "common/config/validate/open_rest.h"
 #include "common/core/clock.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
-#include "common/model/defaults.h"
 #include "worker/checks/checks.h"
 #include "worker/server/backup/backup.h"
 
@@ -56,9 +56,9 @@ static bool supervisor_is_another_user(void)
 /* Only a leader opens the device, because that arms it. */
 static void check_closed_watchdog(struct checks *ck, enum entry_id id)
 {
-	const char *device = json_path_text(ck->g->tree, "watchdog.device");
+	const char *device =
+		setting_text_peek(json_object_get(ck->g->tree, "watchdog"), "watchdog.device");
 	const char *self = ck->g->welcome.name;
-	device = device != NULL ? device : DEFAULT_WATCHDOG_DEVICE;
 	if (access(device, W_OK) == 0 || (errno == EACCES && supervisor_is_another_user()))
 		checks_skipped(ck->doc, self, "watchdog", "only a leader opens the device");
 	else

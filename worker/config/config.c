@@ -14,6 +14,7 @@
 #include "common/config/access/node_rules.h"
 #include "common/config/container/container.h"
 #include "common/config/load/dynamic.h"
+#include "common/config/load/setting.h"
 #include "common/config/sections/logging.h"
 #include "common/config/validate/open_rest.h"
 #include "common/core/ipc/bigtail.h"
@@ -23,7 +24,6 @@
 #include "common/dcs/etcd/embedded/embedded.h"
 #include "common/ext/json.h"
 #include "common/core/ipc/files_msgs.h"
-#include "common/model/defaults.h"
 #include "worker/postgres/config/address.h"
 #include "worker/postgres/operations/clone/bootstrap.h"
 #include "worker/postgres/config/parameters.h"
@@ -139,11 +139,10 @@ static void fill_pgctx(struct config *cf)
 	str_copy_or_empty(p->bin_dir, sizeof(p->bin_dir), text);
 	text = json_path_text(pg, "config_dir");
 	absolute(p->config_dir, sizeof(p->config_dir), text != NULL ? text : p->data_dir);
-	text = json_path_text(pg, "database");
-	snprintf(p->database, sizeof(p->database), "%s", text != NULL ? text : DEFAULT_DATABASE);
-	text = json_path_text(pg, "config_base_name");
+	snprintf(p->database, sizeof(p->database), "%s",
+		setting_text_peek(pg, "postgresql.database"));
 	snprintf(p->conf_name, sizeof(p->conf_name), "%s",
-		text != NULL ? text : DEFAULT_CONFIG_BASE_NAME);
+		setting_text_peek(pg, "postgresql.config_base_name"));
 	text = json_path_text(pg, "pgpass");
 	const struct passwd *pw = text == NULL ? getpwuid(geteuid()) : NULL;
 	char path[LIMIT_PATH];

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/config/load/setting.h"
 #include "common/config/validate/change.h"
 #include "common/config/load/dynamic.h"
 #include "common/config/validate/fallback.h"
@@ -46,14 +47,17 @@ static bool differ(const json_t *a, const json_t *b)
 
 bool findings_settings_changed(struct findings *f, const json_t *doc)
 {
-	static const char *const keys[] = { "ttl", "loop_wait", "retry_timeout",
-		"primary_hang_timeout", "primary_outage_timeout", "service_check_interval",
-		"last_leader_timeout", "slots", "permanent_slots", "permanent_replication_slots",
-		"slot_wal_budget" };
+	static const char *const slots[] = { "slots", "permanent_slots",
+		"permanent_replication_slots" };
 	bool changed = false;
-	for (unsigned i = 0; i < ARRAY_LEN(keys); i++)
-		changed |= differ(
-			json_object_get(f->document, keys[i]), json_object_get(doc, keys[i]));
+	for (unsigned i = 0; i < ARRAY_LEN(slots); i++)
+		changed |= differ(json_path(f->document, slots[i]), json_path(doc, slots[i]));
+	for (unsigned i = 0; i < schema_row_count; i++) {
+		const struct schema_row *row = &schema_rows[i];
+		if (setting_is_dynamic(row) && (row->read_first || setting_warns_of_range(row)))
+			changed |= differ(json_path(f->document, setting_key(row)),
+				json_path(doc, setting_key(row)));
+	}
 	json_decref(f->document);
 	f->document = json_incref((json_t *)doc);
 	return changed;

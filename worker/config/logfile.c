@@ -6,12 +6,12 @@
 #include <sys/un.h>
 #include <unistd.h>
 
+#include "common/config/load/setting.h"
 #include "common/config/value.h"
 #include "common/core/clock.h"
 #include "common/core/log.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
-#include "common/model/defaults.h"
 #include "worker/config/config.h"
 #include "worker/postgres/config/syncfs.h"
 
@@ -19,17 +19,15 @@
 #define AGAIN_MS     5000 /* between attempts to have a writer */
 #define RECORD_BYTES 1024 /* what one line takes in the socket's queue, roughly */
 
-static int64_t number(const json_t *section, const char *key, int64_t def)
+static int64_t number(const json_t *section, const char *path)
 {
-	const json_t *v = json_object_get(section, key);
-	char text[64];
-	int64_t n = def;
+	const json_t *v = json_object_get(section, schema_last_key(path));
+	int64_t def = setting_default(path), n;
 	if (v == NULL || json_is_null(v))
 		return def;
-	if (json_text(v, text, sizeof(text)) && value_parse_int(text, NULL, &n) && n >= 0)
+	if (setting_parse(setting_row(path), v, &n) && n >= 0)
 		return n;
-	log_warning(
-		"log.%s: an integer, at least 0, is allowed; %lld is used", key, (long long)def);
+	log_warning("%s: an integer, at least 0, is allowed; %lld is used", path, (long long)def);
 	return def;
 }
 
@@ -44,7 +42,7 @@ static int64_t files_to_keep(struct config *cf)
 	AUTO(buf) why = BUF_INIT(LIMIT_CONFIG_FILE);
 	return deletion_in_doubt(DELETION_LOG_FILES, cf->local.written, NULL, &why)
 		       ? 0
-		       : number(section(cf), "file_num", DEFAULT_LOG_FILE_NUM);
+		       : number(section(cf), "log.file_num");
 }
 
 static bool socket_path(const struct config *cf, char *out, size_t len)
@@ -82,8 +80,7 @@ static enum err_code connect_writer(struct config *cf, struct err *err)
 		return err_set(err, ERR_SYS, errno, "socket");
 	/* max_queue_size: what waits for the disk waits in the socket; more is dropped and counted.
 	 */
-	int64_t room =
-		number(section(cf), "max_queue_size", DEFAULT_LOG_MAX_QUEUE_SIZE) * RECORD_BYTES;
+	int64_t room = number(section(cf), "log.max_queue_size") * RECORD_BYTES;
 	int bytes = room < 16384 ? 16384 : room > 64 * 1024 * 1024 ? 64 * 1024 * 1024 : (int)room;
 	setsockopt(fd, SOL_SOCKET, SO_SNDBUF, &bytes, sizeof(bytes));
 	if (connect(fd, (struct sockaddr *)&a, sizeof(a)) < 0) {
@@ -136,7 +133,7 @@ static void start(struct config *cf)
 	host_cmd_arg(&cmd, "--log-writer");
 	host_cmd_arg(&cmd, socket);
 	host_cmd_arg(&cmd, cf->logfile.dir);
-	host_cmd_argf(&cmd, "%lld", (long long)number(s, "file_size", DEFAULT_LOG_FILE_SIZE));
+	host_cmd_argf(&cmd, "%lld", (long long)number(s, "log.file_size"));
 	host_cmd_argf(&cmd, "%lld", (long long)files_to_keep(cf));
 	host_cmd_argf(&cmd, "%lld", (long long)bits);
 	cf->logfile.starting = true;

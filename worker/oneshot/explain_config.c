@@ -6,12 +6,12 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/config/load/setting.h"
 #include "common/config/show.h"
 #include "common/config/value.h"
 #include "common/core/log.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
-#include "common/model/defaults.h"
 #include "worker/config/config.h"
 #include "worker/oneshot/oneshot.h"
 
@@ -54,35 +54,45 @@ static void add_offer(const char *key, const char *verb, const json_t *offer, st
 	buf_addf(out, " (%s)", json_path_str(offer, "source"));
 }
 
+static const struct schema_row *dynamic_row(const char *key)
+{
+	char path[256];
+	return str_format(path, sizeof(path), VALIDATE_DYNAMIC ".%s", key) ? schema_find(path)
+									   : NULL;
+}
+
 /* "30min" and 1800, or "on" and true, are not different values. */
 static bool same_meaning(const char *key, const json_t *a, const json_t *b)
 {
-	char x[64], y[64], path[256];
+	char x[64], y[64];
 	int64_t m, n;
 	bool p, q;
 	if (json_same(a, b))
 		return true;
 	if (!json_text(a, x, sizeof(x)) || !json_text(b, y, sizeof(y)))
 		return false;
-	const struct schema_row *row = str_format(path, sizeof(path), VALIDATE_DYNAMIC ".%s", key)
-					       ? schema_find(path)
-					       : NULL;
+	const struct schema_row *row = dynamic_row(key);
 	const char *unit = row != NULL ? row->unit : NULL;
 	return str_eq_nocase(x, y) ||
 	       (value_parse_bool(x, &p) && value_parse_bool(y, &q) && p == q) ||
 	       (value_parse_int(x, unit, &m) && value_parse_int(y, unit, &n) && m == n);
 }
 
+/* The row of ttl, loop_wait or retry_timeout. NULL for any other key. */
+static const struct schema_row *timing_row(const char *key)
+{
+	const struct schema_row *row = dynamic_row(key);
+	return row != NULL && row->read_first ? row : NULL;
+}
+
 static bool is_timing(const char *key)
 {
-	return str_eq(key, "ttl") || str_eq(key, "loop_wait") || str_eq(key, "retry_timeout");
+	return timing_row(key) != NULL;
 }
 
 static int64_t default_timing(const char *key)
 {
-	return str_eq(key, "ttl")	  ? DEFAULT_TTL_S
-	       : str_eq(key, "loop_wait") ? DEFAULT_LOOP_WAIT_S
-					  : DEFAULT_RETRY_TIMEOUT_S;
+	return setting_default(timing_row(key)->path);
 }
 
 static void add_adjustment(

@@ -48,5 +48,7 @@ MUST_USE enum err_code offers_collect(struct explanation *x, struct err *err);
 
 /* explain_effective.c: fills settings and postgresql, which offers_collect needs. */
 void effective_prepare(struct explanation *x);
+/* A part of effective_compute(): the values of the rows that have a field in struct settings. */
+void effective_add_settings(struct explanation *x);
 /* Fills effective, and adds the offers of defaults, of the role and of ALTER SYSTEM. */
 void effective_compute(struct explanation *x);

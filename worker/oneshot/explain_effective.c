@@ -3,7 +3,7 @@
 #include <string.h>
 
 #include "common/config/load/dynamic.h"
-#include "common/config/sections/fast_failover.h"
+#include "common/config/load/setting.h"
 #include "common/config/show.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
@@ -36,61 +36,41 @@ static void impose(struct explanation *x, const char *key, json_t *value, const 
 	json_object_set_new(x->effective, key, value);
 }
 
-/* ---- the dynamic configuration ---- */
+/* ---- struct settings ---- */
 
-static void add_settings(struct explanation *x)
+/* local_fit() removes a value of the file that cannot be used. Tags explain one another instead. */
+static bool was_removed(const struct explanation *x, const struct schema_row *row)
+{
+	const json_t *value = json_object_get(x->effective, row->path);
+	return !setting_is_dynamic(row) && !str_starts(row->path, "tags.") &&
+	       (value == NULL || json_is_null(value));
+}
+
+void effective_add_settings(struct explanation *x)
 {
 	const struct settings *s = &x->settings;
-	const struct {
-		const char *key;
-		int64_t value;
-	} numbers[] = { { "ttl", s->ttl_ms / 1000 }, { "loop_wait", s->loop_wait_ms / 1000 },
-		{ "retry_timeout", s->retry_timeout_ms / 1000 },
-		{ "maximum_lag_on_failover", s->maximum_lag_on_failover },
-		{ "maximum_lag_on_syncnode", s->maximum_lag_on_syncnode },
-		{ "max_timelines_history", s->max_timelines_history },
-		{ "primary_start_timeout", s->primary_start_timeout_ms / 1000 },
-		{ "primary_stop_timeout", s->primary_stop_timeout_ms / 1000 },
-		{ "primary_race_backoff", s->primary_race_backoff_ms / 1000 },
-		{ "primary_hang_timeout", s->primary_hang_timeout_ms / 1000 },
-		{ "primary_outage_timeout", s->primary_outage_timeout_ms / 1000 },
-		{ "service_check_interval", s->service_check_interval_ms / 1000 },
-		{ "last_leader_timeout", s->last_leader_timeout_ms / 1000 },
-		{ "synchronous_node_count", s->sync_node_count },
-		{ "member_slots_ttl", s->member_slots_ttl_ms / 1000 },
-		{ "slot_wal_budget", s->slot_wal_budget_bytes / (1024 * 1024) } },
-	  switches[] = { { "check_timeline", s->check_timeline },
-		  { "synchronous_mode", settings_sync_mode(s) != SYNC_OFF },
-		  { "synchronous_mode_strict", s->sync_strict },
-		  { "protect_commits", s->protect_commits }, { "failsafe_mode", s->failsafe_mode },
-		  { "pause", s->pause }, { "pause_enforce", s->pause_enforce },
-		  { "switchover_on_low_wal_space", s->switchover_on_low_wal_space },
-		  { "manage_synchronized_standby_slots", s->manage_standby_slots },
-		  { "postgresql.use_slots", s->use_slots },
-		  { "tags.nofailover", s->tags.nofailover }, { "tags.nosync", s->tags.nosync } };
-	for (unsigned i = 0; i < ARRAY_LEN(numbers); i++)
-		json_object_set_new(x->effective, numbers[i].key, json_integer(numbers[i].value));
-	for (unsigned i = 0; i < ARRAY_LEN(switches); i++)
-		json_object_set_new(x->effective, switches[i].key, json_boolean(switches[i].value));
-	json_object_set_new(
-		x->effective, "tags.failover_priority", json_integer(s->tags.failover_priority));
-	json_object_set_new(
-		x->effective, "tags.sync_priority", json_integer(s->tags.sync_priority));
-	if (settings_sync_mode(s) == SYNC_QUORUM)
-		json_object_set_new(x->effective, "synchronous_mode", json_string("quorum"));
-	json_object_set_new(x->effective, FAST_FAILOVER_SETTING,
-		s->fast_failover_ms != 0    ? json_sprintf("%lldms", (long long)s->fast_failover_ms)
-		: s->fast_failover_observes ? json_string("observe")
-					    : json_false());
-	if (s->slot_wal_budget_bytes == 0)
-		json_object_del(x->effective, "slot_wal_budget");
+	for (unsigned i = 0; i < schema_row_count; i++) {
+		const struct schema_row *row = &schema_rows[i];
+		const char *key = setting_key(row);
+		/* The agent suspends a deletion whose switch is invalid. The merged section shows
+		 * that, and the field does not. */
+		if (row->field.in != SCHEMA_IN_SETTINGS || row->deletes)
+			continue;
+		json_t *value = setting_show(row, s);
+		if (value != NULL && was_removed(x, row))
+			offers_reject(x, key, OFFERS_UNUSABLE);
+		if (value != NULL)
+			json_object_set_new(x->effective, key, value);
+		else if (row->hooks.show != NULL)
+			json_object_del(x->effective, key);
+		if (row->read_first && x->timings_invalid)
+			offers_reject(x, key,
+				"one of ttl, loop_wait and retry_timeout is no number of seconds; "
+				"a "
+				"running agent keeps its previous values");
+	}
 	if (s->standby_cluster && s->sync_mode != SYNC_OFF)
 		offers_reject(x, "synchronous_mode", "this is a standby cluster");
-	for (unsigned i = 0; x->timings_invalid && i < 3; i++)
-		offers_reject(x, numbers[i].key,
-			"one of ttl, loop_wait and retry_timeout is no number of seconds; a "
-			"running "
-			"agent keeps its previous values");
 }
 
 /* Of a tag such as nofailover and its priority, each follows from the other one. */
@@ -352,18 +332,15 @@ static void add_defaults(struct explanation *x)
 	for (unsigned i = 0; i < schema_row_count; i++) {
 		const struct schema_row *row = &schema_rows[i];
 		const struct about *about = schema_about(row->path);
-		const char *key = row->path;
-		if (str_starts(key, VALIDATE_DYNAMIC "."))
-			key += strlen(VALIDATE_DYNAMIC ".");
+		const char *key = setting_key(row), *by_default = schema_default_text(row);
 		const json_t *value = json_object_get(x->effective, key);
 		if (about == NULL || about->when == ABOUT_NEVER || row->old ||
 			!default_matters(x, key) || (value != NULL && !json_is_null(value)) ||
-			(about->by_default == NULL && row->type != SCHEMA_BOOL))
+			(by_default == NULL && row->type != SCHEMA_BOOL))
 			continue;
 		offers_reject(x, key, OFFERS_UNUSABLE);
 		json_object_set_new(x->effective, key,
-			about->by_default != NULL ? default_value(about->by_default)
-						  : json_false());
+			by_default != NULL ? default_value(by_default) : json_false());
 	}
 }
 
@@ -403,7 +380,7 @@ void effective_compute(struct explanation *x)
 			json_object_set(x->effective, key, entry);
 	}
 	add_tree(x, "postgresql.", x->postgresql);
-	add_settings(x);
+	effective_add_settings(x);
 	derive_tags(x);
 	apply_role(x);
 	add_parameters(x);

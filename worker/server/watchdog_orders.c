@@ -3,10 +3,10 @@
 
 #include <string.h>
 
+#include "common/config/load/setting.h"
 #include "common/core/log.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
-#include "common/model/defaults.h"
 
 #define MARGIN_MIN_MS 1000 /* the supervisor refuses a watchdog with a smaller safety margin */
 
@@ -34,7 +34,7 @@ static void order(const struct server *srv, struct msg_watchdog_config *out)
 								       : 0;
 	out->timeout_ms = timeout_ms(srv);
 	if (!str_copy(out->device, sizeof(out->device),
-		    device != NULL ? device : DEFAULT_WATCHDOG_DEVICE))
+		    device != NULL ? device : setting_row("watchdog.device")->default_value))
 		log_error("watchdog.device is too long: %s", device);
 }
 

@@ -3,6 +3,7 @@
 
 #include <string.h>
 
+#include "common/config/load/setting.h"
 #include "common/config/value.h"
 #include "common/core/limits.h"
 #include "common/ext/json.h"
@@ -23,7 +24,8 @@ static json_t *dynamic_defaults(void)
 {
 	return json_pack("{s:i,s:i,s:i,s:{s:b,s:{s:s,s:i,s:i,s:i,s:i,s:i,s:i,s:s,s:s}}}",
 		"loop_wait", DEFAULT_LOOP_WAIT_S, "retry_timeout", DEFAULT_RETRY_TIMEOUT_S, "ttl",
-		DEFAULT_TTL_S, "postgresql", "use_slots", DEFAULT_USE_SLOTS, "parameters",
+		DEFAULT_TTL_S, "postgresql", "use_slots",
+		(int)setting_default("bootstrap.dcs.postgresql.use_slots"), "parameters",
 		"hot_standby", DEFAULT_HOT_STANDBY, "max_connections", DEFAULT_MAX_CONNECTIONS,
 		"max_locks_per_transaction", DEFAULT_MAX_LOCKS_PER_TRANSACTION,
 		"max_prepared_transactions", DEFAULT_MAX_PREPARED_TRANSACTIONS,
@@ -42,13 +44,14 @@ json_t *generate_template(const json_t *env_tree, const char *host, const char *
 		"restapi", "connect_address", address_of(address, 8008), "listen",
 		address_of(address, 8008), "log", "type", DEFAULT_LOG_TYPE, "level",
 		DEFAULT_LOG_LEVEL, "traceback_level", DEFAULT_LOG_TRACEBACK_LEVEL, "format",
-		DEFAULT_LOG_FORMAT, "max_queue_size", DEFAULT_LOG_MAX_QUEUE_SIZE, "postgresql",
-		"data_dir", GENERATE_UNKNOWN, "connect_address", address_of(address, 5432),
-		"listen", address_of(address, 5432), "bin_dir", "", "authentication", "superuser",
-		"username", "postgres", "password", GENERATE_UNKNOWN, "replication", "username",
-		"replicator", "password", GENERATE_UNKNOWN, "tags", "failover_priority",
-		DEFAULT_TAG_PRIORITY, "sync_priority", DEFAULT_TAG_PRIORITY, "noloadbalance", 0,
-		"clonefrom", 1, "nostream", 0, "bootstrap", "dcs", dynamic_defaults());
+		DEFAULT_LOG_FORMAT, "max_queue_size", (int)setting_default("log.max_queue_size"),
+		"postgresql", "data_dir", GENERATE_UNKNOWN, "connect_address",
+		address_of(address, 5432), "listen", address_of(address, 5432), "bin_dir", "",
+		"authentication", "superuser", "username", "postgres", "password", GENERATE_UNKNOWN,
+		"replication", "username", "replicator", "password", GENERATE_UNKNOWN, "tags",
+		"failover_priority", DEFAULT_TAG_PRIORITY, "sync_priority", DEFAULT_TAG_PRIORITY,
+		"noloadbalance", 0, "clonefrom", 1, "nostream", 0, "bootstrap", "dcs",
+		dynamic_defaults());
 	if (config != NULL)
 		json_patch(config, env_tree);
 	return config;

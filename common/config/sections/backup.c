@@ -5,17 +5,15 @@
 #include <string.h>
 
 #include "common/config/load/local.h"
+#include "common/config/load/setting.h"
 #include "common/config/params.h"
 #include "common/config/validate/program.h"
-#include "common/config/quantity.h"
 #include "common/config/value.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
 #include "common/ext/yaml.h"
 #include "common/model/restore.h"
 
-#define DAY_S	 86400
-#define YEAR_S	 (366 * DAY_S)
 #define NAME_SET "abcdefghijklmnopqrstuvwxyz0123456789-"
 
 static void set_option(struct backup_repository *repo, const char *name, const char *value)
@@ -49,7 +47,7 @@ static enum err_code read_s3(const json_t *section, const char *at, const char *
 	struct backup_repository *out, struct err *err)
 {
 	const json_t *s3 = json_object_get(section, "s3");
-	const char *region = json_path_text(s3, "region"), *path = place + strcspn(place, "/");
+	const char *path = place + strcspn(place, "/");
 	bool keys = json_path_text(s3, "access_key") != NULL &&
 		    json_path_text(s3, "secret_key") != NULL;
 	if (path == place)
@@ -61,7 +59,7 @@ static enum err_code read_s3(const json_t *section, const char *at, const char *
 	json_object_set_new(
 		out->options, "repo1-s3-bucket", json_stringn(place, (size_t)(path - place)));
 	set_option(out, "repo1-path", path[0] != '\0' ? path : "/");
-	set_option(out, "repo1-s3-region", region != NULL ? region : "us-east-1");
+	set_option(out, "repo1-s3-region", setting_text_peek(s3, "backup.s3.region"));
 	set_option(out, "repo1-s3-key", json_path_text(s3, "access_key"));
 	set_option(out, "repo1-s3-key-secret", json_path_text(s3, "secret_key"));
 	set_option(out, "repo1-s3-uri-style", json_path_text(s3, "uri_style"));
@@ -146,21 +144,6 @@ static enum err_code read_stanza(
 		at, name != NULL && str_is_one_line(name) ? name : "");
 }
 
-static enum err_code read_number(const json_t *section, const char *key, const char *unit,
-	int64_t min, int64_t max, int64_t *out, struct err *err)
-{
-	const json_t *value = json_path(section, key);
-	char text[64] = "";
-	if (value == NULL || json_is_null(value))
-		return ERR_OK;
-	if (json_text(value, text, sizeof(text)) && quantity_parse(text, unit, out) &&
-		*out >= min && *out <= max)
-		return ERR_OK;
-	return err_set(err, ERR_INVAL, 0, "backup.%s \"%s\": %lld to %lld%s is allowed", key, text,
-		(long long)min, (long long)max,
-		unit != NULL ? " seconds, or a number with min, h or d," : "");
-}
-
 static enum err_code read_start(const json_t *section, int64_t *out_s, struct err *err)
 {
 	const json_t *value = json_object_get(section, "start_time");
@@ -178,25 +161,13 @@ static enum err_code read_start(const json_t *section, int64_t *out_s, struct er
 	return ERR_OK;
 }
 
-static enum err_code read_schedule(const json_t *s, struct backup_settings *out, struct err *err)
+static enum err_code read_schedule(const json_t *tree, struct backup_settings *out, struct err *err)
 {
 	AUTO(buf) unused = BUF_INIT(1024);
-	const struct {
-		const char *key, *unit;
-		int64_t min, max, *out;
-	} rows[] = { { "interval", "s", 0, YEAR_S, &out->interval_s },
-		{ "full_interval", "s", 0, YEAR_S, &out->full_interval_s },
-		{ "max_age", "s", 0, YEAR_S, &out->max_age_s },
-		{ "verify_interval", "s", 0, YEAR_S, &out->verify_interval_s },
-		{ "timeout", "s", 1, YEAR_S, &out->timeout_s },
-		{ "fetch_timeout", "s", 1, 3600, &out->fetch_timeout_s },
-		{ "bootstrap_from.timeline", NULL, 1, UINT32_MAX, &out->source_timeline } };
+	const json_t *s = json_object_get(tree, "backup");
 	enum err_code rc = read_start(s, &out->start_s, err);
-	for (unsigned i = 0; rc == ERR_OK && i < ARRAY_LEN(rows); i++)
-		rc = read_number(
-			s, rows[i].key, rows[i].unit, rows[i].min, rows[i].max, rows[i].out, err);
-	if (out->max_age_s < 0)
-		out->max_age_s = 2 * out->interval_s;
+	if (rc == ERR_OK)
+		rc = setting_read_section(SCHEMA_IN_BACKUP, tree, out, err);
 	/* A mistake in it must not stop archiving. deletion_in_doubt() reports it. */
 	retention_read(s, &out->retention, &unused);
 	return rc;
@@ -226,15 +197,15 @@ static enum err_code read_source_choices(
 		return err_set(err, ERR_INVAL, 0,
 			"backup.bootstrap_from.settings \"%s\": merge, original or own is allowed",
 			str_is_one_line(word) ? word : "");
-	return read_number(
-		section, "bootstrap_from.version", NULL, 10, 99, &out->source_version, err);
+	return ERR_OK;
 }
 
 static enum err_code read_source(const json_t *tree, struct backup_settings *out, struct err *err)
 {
 	static const char at[] = "backup.bootstrap_from";
 	const json_t *from = json_path(tree, at);
-	const char *to = json_path_text(from, "to"), *stanza = json_path_text(from, "stanza");
+	const char *to = setting_text_peek(from, "backup.bootstrap_from.to");
+	const char *stanza = json_path_text(from, "stanza");
 	const char *method = json_path_text(tree, "bootstrap.method");
 	struct restore_target target;
 	if (json_object_size(from) == 0)
@@ -243,7 +214,7 @@ static enum err_code read_source(const json_t *tree, struct backup_settings *out
 		(method != NULL && !str_eq(method, "initdb")))
 		return err_set(
 			err, ERR_INVAL, 0, "%s needs a section bootstrap without a method", at);
-	if (!str_copy(out->source_target, sizeof(out->source_target), to != NULL ? to : "latest") ||
+	if (!str_copy(out->source_target, sizeof(out->source_target), to) ||
 		!restore_target_parse(out->source_target, &target))
 		return err_set(err, ERR_INVAL, 0,
 			"%s.to \"%.80s\": latest, an LSN, a backup's label, or a time with its "
@@ -298,14 +269,10 @@ enum err_code backup_settings_read(const json_t *tree, struct backup_settings *o
 			"postgresql.parameters.%s is not allowed beside the section backup, which "
 			"sets it: remove one of the two",
 			rival);
-	*out = (struct backup_settings){ .interval_s = DAY_S,
-		.full_interval_s = 7 * DAY_S,
-		.max_age_s = -1,
-		.timeout_s = DAY_S,
-		.fetch_timeout_s = BACKUP_DEFAULT_FETCH_TIMEOUT_S,
-		.own.options = json_pack("{s:s,s:s,s:s,s:s}", "repo1-bundle", "y", "compress-type",
-			"zst", "start-fast", "y", "process-max", "2") };
-	enum err_code rc = read_schedule(section, out, err);
+	*out = (struct backup_settings){ .own.options = json_pack("{s:s,s:s,s:s,s:s}",
+						 "repo1-bundle", "y", "compress-type", "zst",
+						 "start-fast", "y", "process-max", "2") };
+	enum err_code rc = read_schedule(tree, out, err);
 	if (rc == ERR_OK)
 		rc = read_repository(section, "backup", &out->own, err);
 	if (rc == ERR_OK)

@@ -8,8 +8,6 @@
 #include "common/core/err.h"
 #include "common/core/limits.h"
 
-#define BACKUP_DEFAULT_FETCH_TIMEOUT_S 10
-
 /* The step of pgregent-backup that is archive_command. pgBackRest refuses to take a backup unless
  * that command contains its name. */
 #define BACKUP_PUSH_STEP "pgbackrest-archive-push"

@@ -4,16 +4,14 @@
 
 #include <string.h>
 
-#include "common/config/load/dynamic.h"
 #include "common/config/load/local.h"
+#include "common/config/load/setting.h"
 #include "common/config/validate/program.h"
-#include "common/config/quantity.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
 
 #define ROLE_NAME_MAX 63
 #define PASSWORD_MAX  150 /* PgBouncer 1.18 ignores a user with a longer one */
-#define DRAIN_MAX_S   60
 
 /* The agent finds, controls and logs in through PgBouncer by these. */
 static const char *const reserved[] = { "listen_addr", "listen_port", "unix_socket_dir",
@@ -85,7 +83,7 @@ static enum err_code read_login(const json_t *tree, struct pooler_settings *set,
 {
 	static const char *const others[] = { "superuser", "replication", "rewind" };
 	const json_t *login = json_object_get(set->section, "authentication");
-	const char *key, *user = json_path_text(login, "username");
+	const char *key;
 	json_t *value;
 	json_object_foreach((json_t *)login, key, value)
 	{
@@ -95,12 +93,6 @@ static enum err_code read_login(const json_t *tree, struct pooler_settings *set,
 				"printable characters are allowed",
 				key);
 	}
-	set->user = user != NULL ? user : POOLER_DEFAULT_USER;
-	set->password = json_path_text(login, "password");
-	set->sslmode = json_path_text(login, "sslmode");
-	set->sslrootcert = json_path_text(login, "sslrootcert");
-	set->sslcert = json_path_text(login, "sslcert");
-	set->sslkey = json_path_text(login, "sslkey");
 	set->by_certificate = str_eq_nocase(json_path_str(login, "method"), "cert");
 	if (set->by_certificate && (set->sslcert == NULL || set->sslkey == NULL))
 		return err_set(err, ERR_INVAL, 0,
@@ -125,45 +117,29 @@ static enum err_code read_login(const json_t *tree, struct pooler_settings *set,
 	return ERR_OK;
 }
 
-static enum err_code read_number(const struct pooler_settings *set, const char *key,
-	const char *unit, int64_t min, int64_t max, int64_t *out, struct err *err)
+static struct pooler_settings without_pooler(void)
 {
-	const json_t *value = json_object_get(set->section, key);
-	char text[64] = "";
-	if (value == NULL || json_is_null(value))
-		return ERR_OK;
-	if (json_text(value, text, sizeof(text)) && quantity_parse(text, unit, out) &&
-		*out >= min && *out <= max)
-		return ERR_OK;
-	return err_set(err, ERR_INVAL, 0, "pooler.%s \"%s\": %lld to %lld %s is allowed", key, text,
-		(long long)min, (long long)max, unit);
+	return (struct pooler_settings){ .drain_ms =
+						 setting_default("pooler.drain_timeout") * 1000 };
 }
 
 enum err_code pooler_settings_read(const json_t *tree, struct pooler_settings *out, struct err *err)
 {
 	const json_t *section = json_object_get(tree, "pooler");
-	int64_t drain_s = POOLER_DEFAULT_DRAIN_S, lag_mb = 0;
-	*out = (struct pooler_settings){ .drain_ms = drain_s * 1000 };
+	*out = without_pooler();
 	if (json_object_size(section) == 0)
 		return ERR_OK;
 	out->section = json_deep_copy(section);
+	json_auto_t *own_copy = json_pack("{s:O}", "pooler", out->section);
 	enum err_code rc = read_listen(out, POOL_WRITE, err);
 	if (rc == ERR_OK)
 		rc = read_listen(out, POOL_READ, err);
 	if (rc == ERR_OK)
+		rc = setting_read_section(SCHEMA_IN_POOLER, own_copy, out, err);
+	if (rc == ERR_OK)
 		rc = read_login(tree, out, err);
 	if (rc == ERR_OK)
 		rc = check_parameters(json_object_get(out->section, "parameters"), err);
-	if (rc == ERR_OK)
-		rc = read_number(out, "drain_timeout", "s", 1, DRAIN_MAX_S, &drain_s, err);
-	if (rc == ERR_OK)
-		rc = read_number(out, "read_max_lag", "MB", 0, INT32_MAX, &lag_mb, err);
-	out->drain_ms = drain_s * 1000;
-	out->read_max_lag = rc == ERR_OK ? lag_mb * 1024 * 1024 : 0;
-	out->allow_superusers = dynamic_bool(section, "allow_superusers", false);
-	out->use_pg_hba = dynamic_bool(section, "use_pg_hba", false);
-	out->limit_connections = dynamic_bool(section, "limit_connections", false);
-	out->list_databases = dynamic_bool(section, "list_databases", false);
 	if (rc != ERR_OK)
 		pooler_settings_done(out);
 	return rc;
@@ -172,7 +148,7 @@ enum err_code pooler_settings_read(const json_t *tree, struct pooler_settings *o
 void pooler_settings_done(struct pooler_settings *set)
 {
 	json_decref(set->section);
-	*set = (struct pooler_settings){ .drain_ms = POOLER_DEFAULT_DRAIN_S * 1000 };
+	*set = without_pooler();
 }
 
 void pooler_certificate_rule(const char *role, struct buf *out)

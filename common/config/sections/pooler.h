@@ -9,8 +9,7 @@
 #include "common/core/limits.h"
 #include "common/core/ipc/pooler_contract.h"
 
-#define POOLER_DEFAULT_USER    "pgregent_pooler"
-#define POOLER_DEFAULT_DRAIN_S 2
+#define POOLER_DEFAULT_USER "pgregent_pooler"
 /* Three nodes with one application stay below the default max_connections. */
 #define POOLER_DEFAULT_POOL_SIZE 15
 

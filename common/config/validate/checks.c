@@ -12,6 +12,7 @@
 #include <unistd.h>
 
 #include "common/config/load/dynamic.h"
+#include "common/config/load/setting.h"
 #include "common/config/validate/program.h"
 #include "common/config/sections/fast_failover.h"
 #include "common/config/quantity.h"
@@ -113,14 +114,11 @@ CHECK(synchronous_mode)
 
 CHECK(hang_timeout)
 {
-	(void)row;
-	char text[64];
 	int64_t n;
-	if (!json_text(value, text, sizeof(text)) || !quantity_parse(text, "s", &n) ||
-		(n != 0 && (n < LIMIT_HANG_MIN_S || n > LIMIT_HANG_MAX_S)))
+	if (!setting_parse(row, value, &n) || !schema_in_range(row, n))
 		validate_fail(v, path, value,
-			"Wrong value (allowed: 0 for never, or %d to %d seconds); write %s",
-			LIMIT_HANG_MIN_S, LIMIT_HANG_MAX_S, quantity_forms("s"));
+			"Wrong value (allowed: 0 for never, or %lld to %lld seconds); write %s",
+			(long long)row->min, (long long)row->max, quantity_forms(row->unit));
 }
 
 CHECK(fast_failover)

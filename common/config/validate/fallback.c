@@ -3,17 +3,16 @@
 
 #include <string.h>
 
+#include "common/config/load/setting.h"
 #include "common/config/sections/ciphers.h"
 #include "common/config/load/dynamic.h"
 #include "common/config/sections/fast_failover.h"
 #include "common/config/validate/fit.h"
 #include "common/config/validate/near.h"
-#include "common/config/quantity.h"
 #include "common/config/show.h"
 #include "common/config/validate/validate.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
-#include "common/model/defaults.h"
 
 #define KEYS_MAX 1000 /* of one map; the worker must not be held up by a huge document */
 #define DYNAMIC	 VALIDATE_DYNAMIC "."
@@ -23,27 +22,6 @@ static bool is_seconds(const json_t *value)
 	int64_t n;
 	return json_is_number(value) ||
 	       (json_is_string(value) && str_to_i64(json_string_value(value), &n));
-}
-
-static bool is_duration(const json_t *value, int64_t min_s, int64_t max_s)
-{
-	char text[64];
-	int64_t s;
-	return json_text(value, text, sizeof(text)) && quantity_parse(text, "s", &s) &&
-	       (s == 0 || (s >= min_s && s <= max_s));
-}
-
-static bool is_stuck_timeout(const json_t *value)
-{
-	return is_duration(value, LIMIT_HANG_MIN_S, LIMIT_HANG_MAX_S);
-}
-
-static bool is_budget(const json_t *value)
-{
-	char text[64];
-	int64_t mb;
-	return json_text(value, text, sizeof(text)) && quantity_parse(text, "MB", &mb) &&
-	       (mb == 0 || (mb >= SLOT_WAL_BUDGET_MIN_MB && mb <= INT32_MAX));
 }
 
 static bool is_fast_failover(const json_t *value)
@@ -91,7 +69,7 @@ static bool is_anything(const json_t *value)
 static const struct guarded {
 	const char *path; /* in the table of settings */
 	const char *effect;
-	bool (*valid)(const json_t *value); /* NULL: the type in the table decides */
+	bool (*valid)(const json_t *value); /* NULL: its row decides */
 } guarded[] = {
 	{ DYNAMIC "standby_cluster", "this is not a standby cluster", NULL },
 	{ DYNAMIC "standby_cluster.host", "no remote primary is followed", is_host_list },
@@ -114,11 +92,11 @@ static const struct guarded {
 	{ DYNAMIC "retry_timeout", "members keep their previous timing, or use the defaults",
 		is_seconds },
 	{ DYNAMIC "last_leader_timeout", "the default applies", NULL },
-	{ DYNAMIC "primary_hang_timeout", "the default applies", is_stuck_timeout },
-	{ DYNAMIC "primary_outage_timeout", "the default applies", is_stuck_timeout },
-	{ DYNAMIC "service_check_interval", "the default applies", is_stuck_timeout },
+	{ DYNAMIC "primary_hang_timeout", "the default applies", NULL },
+	{ DYNAMIC "primary_outage_timeout", "the default applies", NULL },
+	{ DYNAMIC "service_check_interval", "the default applies", NULL },
 	{ DYNAMIC "fast_failover", "a failover takes the whole ttl", is_fast_failover },
-	{ DYNAMIC "slot_wal_budget", "replication slots can fill the disk", is_budget },
+	{ DYNAMIC "slot_wal_budget", "replication slots can fill the disk", NULL },
 	{ DYNAMIC "manage_synchronized_standby_slots",
 		"logical consumers may get ahead of the standbys", NULL },
 	{ "watchdog", "a member without a watchdog may lead", NULL },
@@ -140,6 +118,10 @@ static bool is_valid(const struct guarded *g, const json_t *value)
 	AUTO(buf) allowed = BUF_INIT(1024);
 	json_auto_t *better = NULL;
 	const struct schema_row *row = schema_find(g->path);
+	int64_t n;
+	/* Who writes 0 wants no limit, and gets none. */
+	if (g->valid == NULL && row != NULL && row->min > 0 && setting_warns_of_range(row))
+		return setting_parse(row, value, &n) && (n == 0 || schema_in_range(row, n));
 	if (g->valid != NULL)
 		return g->valid(value);
 	return row == NULL || fit_value(row, value, &better, &allowed) != FIT_BAD;

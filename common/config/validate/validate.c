@@ -108,8 +108,7 @@ static void check_number(struct validate *v, const json_t *value, const struct s
 	char text[256];
 	int64_t n = 0;
 	bool ok = json_text(value, text, sizeof(text)) && schema_parse_number(row, text, &n) &&
-		  n >= row->min && (row->max == 0 || n <= row->max) &&
-		  (row->multiple == 0 || n % row->multiple == 0);
+		  schema_in_range(row, n) && (row->multiple == 0 || n % row->multiple == 0);
 	if (!ok)
 		wrong_range(v, value, row);
 	else if (row->patroni_min != 0 && n < row->patroni_min)
@@ -118,9 +117,9 @@ static void check_number(struct validate *v, const json_t *value, const struct s
 			"uses "
 			"%lld instead and its --validate-config refuses this file\n",
 			row->path, text, (long long)row->patroni_min);
-	else if (str_eq(row->path, VALIDATE_DYNAMIC ".ttl") && n > LIMIT_LEASE_MS / 1000)
-		validate_warn(v, row->path, "%s is reduced to %d, the maximum", text,
-			(int)(LIMIT_LEASE_MS / 1000));
+	else if (str_eq(row->path, VALIDATE_DYNAMIC ".ttl") && n > row->cap)
+		validate_warn(v, row->path, "%s is reduced to %lld, the maximum", text,
+			(long long)row->cap);
 }
 
 static void check_real(struct validate *v, const json_t *value, const struct schema_row *row)

@@ -259,10 +259,10 @@ def test_settings_that_defeat_failover(cluster):
         doc = finds(cluster, ("paused", None, ""), ("watchdog_required_missing", "n2", "no-device does not exist"), member=n2)
         assert "maintenance_mode" not in names(doc)
         assert {"maintenance_mode", "watchdog_unusable"} <= {f["condition"] for f in doc["findings"]}
-        text = on_node(cluster, n2, "doctor").stdout
+        text = on_node(cluster, n2, "doctor").stdout.decode()
         assert text.count("[maintenance_mode]") == text.count("[watchdog_unusable]") == 1 and "[paused]" not in text
-        assert on_node(cluster, n2, "why", "paused").stdout.startswith("maintenance_mode: a condition of level info")
-        assert "use_pg_rewind" in on_node(cluster, n2, "why", "rewind_off").stdout
+        assert on_node(cluster, n2, "why", "paused").stdout.startswith(b"maintenance_mode: a condition of level info")
+        assert b"use_pg_rewind" in on_node(cluster, n2, "why", "rewind_off").stdout
         os.close(os.open(n2.dir + "/no-device", os.O_CREAT, 0o400))
         finds(cluster, ("watchdog_required_missing", "n2", "no-device is not writable"))
 

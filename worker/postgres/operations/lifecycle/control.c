@@ -8,6 +8,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "common/config/load/setting.h"
 #include "common/config/params.h"
 #include "common/config/value.h"
 #include "common/core/clock.h"
@@ -15,7 +16,6 @@
 #include "common/core/str.h"
 #include "common/core/ipc/files_msgs.h"
 #include "common/core/ipc/supervisor_contract.h"
-#include "common/model/defaults.h"
 #include "common/model/pgstate.h"
 #include "worker/postgres/operations/argv.h"
 #include "worker/postgres/client/state_query.h"
@@ -106,7 +106,7 @@ static int64_t start_limit(const struct seq_start *s)
 	if (json_is_number(t))
 		return json_number_value(t) > 0 ? (int64_t)(json_number_value(t) * 1000)
 						: INT64_MAX / 4;
-	return DEFAULT_PG_CTL_TIMEOUT_S * 1000;
+	return setting_default("postgresql.pg_ctl_timeout") * 1000;
 }
 
 static int64_t poll_ms(unsigned tries)
