@@ -9,7 +9,7 @@ demo=(postgresql pgbouncer etcd-server openssl curl procps util-linux)
 case ${1:-} in
 --build) packages=("${build[@]}") ;;
 --demo) packages=("${build[@]}" "${demo[@]}") ;;
---web) packages=(chromium chromium-driver python3-selenium python3-jsonschema fonts-dejavu-core) ;;
+--web) packages=(chromium chromium-driver python3-selenium python3-jsonschema fonts-dejavu-core locales postgresql-15-cron postgresql-15-wal2json) ;;
 "")
 	packages=("${build[@]}" "${demo[@]}" libcmocka-dev libfuse3-dev postgresql-contrib pgbackrest
 		etcd-client python3 python3-pytest python3-pytest-xdist python3-psycopg2

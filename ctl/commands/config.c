@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "common/config/access/hba_change.h"
+#include "common/config/params.h"
 #include "common/config/validate/change.h"
 #include "common/config/validate/validate.h"
 #include "common/core/str.h"
@@ -262,6 +263,26 @@ static void write_config(struct ctl *c, const struct view *v, const json_t *conf
 	answer_done(&ans);
 }
 
+static const char *libraries_of(const json_t *config)
+{
+	const json_t *list =
+		params_get(json_path(config, "postgresql.parameters"), "shared_preload_libraries");
+	return json_is_string(list) ? json_string_value(list) : "";
+}
+
+/* Whoever adds a library easily overwrites the one that pgregent init has put there. */
+static void warn_of_lost_statistics(const json_t *before, const json_t *after)
+{
+	static const char library[] = "pg_stat_statements";
+	const char *list = libraries_of(after);
+	if (list[0] != '\0' && strstr(libraries_of(before), library) != NULL &&
+		strstr(list, library) == NULL)
+		(void)fprintf(stderr,
+			"Warning: this removes %s from shared_preload_libraries. To keep it, set "
+			"the list to %s,%s\n",
+			library, library, list);
+}
+
 /* What has no effect or cannot be used is told before the question, once it is new. */
 static void warn(const json_t *before, const json_t *after)
 {
@@ -300,6 +321,7 @@ static void warn(const json_t *before, const json_t *after)
 	buf_reset(&lines);
 	change_check_parameters(before, after, &lines);
 	print_warnings(&lines);
+	warn_of_lost_statistics(before, after);
 }
 
 /* The agent of this node may be of a release that checks nothing, so the check is made here too. */

@@ -240,7 +240,7 @@ class Site:
         timings = {"ttl": self.ttl, "loop_wait": loop_wait, "retry_timeout": (self.ttl - loop_wait) // 2}
         first.shell("sed -i '" + "; ".join(f"s|^    {name}: [0-9]*|    {name}: {value}|" for name, value in timings.items()) + f"' {CONFIG}")
         if self.variation.subscriber:
-            first.shell(f"sed -i 's|^      parameters:$|&\\n        wal_level: logical|' {CONFIG}")
+            first.shell(f"grep -q wal_level {CONFIG} || sed -i 's|^      parameters:$|&\\n        wal_level: logical|' {CONFIG}")
         self.start_node(first)
 
         def leads() -> bool:

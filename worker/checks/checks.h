@@ -67,3 +67,6 @@ void checks_of_fast_failover(struct checks *ck);
 extern const char checks_settings_query[];
 void checks_of_agent(struct checks *ck);
 void checks_of_postgres(struct checks *ck, json_t *result); /* of checks_settings_query */
+
+/* defaults.c. settings: those of checks_settings_query. */
+void checks_of_defaults(struct checks *ck, const json_t *settings);

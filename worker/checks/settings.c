@@ -25,7 +25,8 @@ const char checks_settings_query[] =
 	" 'synchronous_commit', 'shared_buffers', 'block_size', 'huge_pages', 'work_mem',"
 	" 'maintenance_work_mem', 'autovacuum_work_mem', 'autovacuum_max_workers',"
 	" 'max_connections', 'ssl', 'ssl_cert_file', 'ssl_key_file', 'ssl_ca_file',"
-	" 'idle_replication_slot_timeout')),"
+	" 'idle_replication_slot_timeout', 'log_line_prefix', 'pg_stat_statements.max',"
+	" 'cron.use_background_workers', 'cron.host')),"
 	" 'hba', (SELECT pg_catalog.json_agg(r) FROM (SELECT line_number, error"
 	" FROM pg_catalog.pg_hba_file_rules WHERE type IS NULL LIMIT 10) r),"
 	" 'remote_rules', (SELECT pg_catalog.json_agg(r) FROM (SELECT line_number, type,"
@@ -181,6 +182,7 @@ void checks_of_postgres(struct checks *ck, json_t *result)
 		checks_found(ck->doc, CONDITION_COMMITS_NOT_SYNCHRONOUS, self,
 			"synchronous_mode is on, but synchronous_commit is %s", commit);
 	check_slot_idle_timeout(ck, settings);
+	checks_of_defaults(ck, settings);
 	checks_of_pooler(ck, result);
 	for (size_t i = 0; i < json_array_size(hba); i++) {
 		const json_t *row = json_array_get(hba, i);

@@ -2,6 +2,7 @@
 #include "worker/explain/explain.h"
 #include "worker/ha/slots/slot_budget.h"
 #include "worker/server/slots/slot_records.h"
+#include "worker/server/slots/slots.h"
 
 #define DATA_FREE_MIN_BYTES	(256 * SPACE_MB)
 #define INACTIVE_SLOT_MAX_BYTES (256 * SPACE_MB)
@@ -43,6 +44,10 @@ static void detect_slots(struct explain *ex)
 			condition_holds(&ex->conditions, CONDITION_SLOT_INACTIVE,
 				.slot = slot->name, .bytes = bytes,
 				.limit_bytes = INACTIVE_SLOT_MAX_BYTES);
+		if (!slot->invalidated && !f->in_recovery && slots_keeps_unnamed(ex->server, slot))
+			condition_holds(&ex->conditions, CONDITION_SLOT_NOT_PERMANENT,
+				.slot = slot->name, .database = slot->database,
+				.setting = slot->plugin);
 	}
 }
 

@@ -48,6 +48,7 @@ void lookup_enable_role(const struct pooler_settings *set, struct buf *block)
 {
 	declare_role(set, block);
 	buf_adds(block, "BEGIN EXECUTE format('ALTER ROLE %I SET search_path = pg_catalog', r);"
+			" EXECUTE format('ALTER ROLE %I SET pg_stat_statements.track = none', r);"
 			" EXECUTE format('ALTER ROLE %I LOGIN PASSWORD %L', r, ");
 	if (set->by_certificate)
 		buf_adds(block, "NULL::text");

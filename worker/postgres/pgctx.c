@@ -247,6 +247,8 @@ static bool params_local(const struct pgctx *p, struct pgc *conn, const char *da
 		 * compile. */
 		buf_addf(&options, "%s%s%s", pgc_params_get(&c, "options"),
 			p->major >= 11 ? " -c jit=off" : "", more);
+		/* The agent's queries would lead the list of the most frequent ones. */
+		buf_adds(&options, " -c pg_stat_statements.track=none");
 		ok = !options.failed && pgc_params_set(&c, "options", buf_str(&options)) &&
 		     (encoding == NULL || pgc_params_set(&c, "client_encoding", encoding)) &&
 		     pgc_params_set(&c, "dbname", database) && pgc_configure(conn, &c);

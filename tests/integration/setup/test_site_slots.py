@@ -41,10 +41,8 @@ def test_slots_are_lost_with_an_error_there_and_back(work):
     with machines_on_bridge(work, 2) as (first, second):
         token = first.init_cluster()
         wait_cluster([first])
-        first.ok("pgregentctl", "edit-config", "--force", "-p", "wal_level=logical", "-s", "ttl=30", "-s", "retry_timeout=10",
+        first.ok("pgregentctl", "edit-config", "--force", "-s", "ttl=30", "-s", "retry_timeout=10",
                  "-s", "ignore_slots=[{name: unmanaged}]")
-        wait_until(lambda: "wal_level" in first.run("pgregentctl", "list").stdout, 30, "a restart is pending", every=0.5)
-        first.ok("pgregentctl", "restart", "main", "--force")
         second.init_cluster("--standby-of", token)
         wait_until(lambda: list(second.members().values()) == [("Standby Leader", "streaming")], 120, "the site streams", every=1)
         second.ok("pgregentctl", "edit-config", "--force", "-s", "ignore_slots=[{name: unmanaged}]")

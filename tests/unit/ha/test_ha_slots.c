@@ -272,6 +272,33 @@ static void test_collision(void **state)
 	free(w);
 }
 
+static void test_unnamed_logical_slots(void **state)
+{
+	struct world *w = world_new();
+	struct pg_sql standby = { .in_recovery = true };
+	(void)state;
+	permanent(w, "named", true, "");
+	assert_true(slot_is_unnamed_logical(
+		&w->set, &(struct pg_slot){ .name = "x", .logical = true }));
+	assert_false(slot_is_unnamed_logical(&w->set, &(struct pg_slot){ .name = "x" }));
+	assert_false(slot_is_unnamed_logical(
+		&w->set, &(struct pg_slot){ .name = "named", .logical = true }));
+	assert_false(slot_is_unnamed_logical(
+		&w->set, &(struct pg_slot){ .name = "x", .logical = true, .failover = true }));
+	/* A former primary keeps them while it may lead again. */
+	assert_false(slot_is_left_behind(&w->c, "a", &standby));
+	w->c.leader_present = true;
+	FX_SET(w->c.leader, "b");
+	FX_SET(w->members[1].role, "replica");
+	FX_SET(w->members[1].state, "running");
+	assert_false(slot_is_left_behind(&w->c, "a", &standby));
+	FX_SET(w->members[1].role, "primary");
+	assert_true(slot_is_left_behind(&w->c, "a", &standby));
+	assert_false(slot_is_left_behind(&w->c, "b", &standby));
+	assert_false(slot_is_left_behind(&w->c, "a", &(struct pg_sql){ .in_recovery = false }));
+	free(w);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -283,6 +310,7 @@ int main(void)
 		cmocka_unit_test(test_ignored),
 		cmocka_unit_test(test_stale_xmin),
 		cmocka_unit_test(test_collision),
+		cmocka_unit_test(test_unnamed_logical_slots),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -259,6 +259,19 @@ bool slots_ignored(const struct settings *set, const struct pg_slot *slot)
 	       (slot->logical && citus_owns_slot(set, slot->name, slot->database, slot->plugin));
 }
 
+bool slot_is_unnamed_logical(const struct settings *set, const struct pg_slot *slot)
+{
+	return slot->logical && !slot->temporary && !slot->failover && !slot->synced &&
+	       settings_permanent_peek(set, slot->name) == NULL && !slots_ignored(set, slot);
+}
+
+bool slot_is_left_behind(const struct cluster *c, const char *me, const struct pg_sql *sql)
+{
+	const struct member *leader = cluster_unlocked(c) ? NULL : cluster_leader_peek(c);
+	return sql->in_recovery && member_reports_leading(leader) && !str_eq(leader->name, me) &&
+	       str_eq(leader->state, "running");
+}
+
 static bool any_logical(const struct settings *set)
 {
 	for (unsigned i = 0; i < set->permanent_count; i++) {

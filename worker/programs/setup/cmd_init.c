@@ -28,6 +28,8 @@ static enum err_code check_machine(struct setup *s, struct err *err)
 	snprintf(s->node.scope, sizeof(s->node.scope), "%s", scope);
 	enum err_code rc = machine_identity(s, s->o.standby_of != NULL ? s->token.host : NULL, err);
 	if (rc == ERR_OK)
+		rc = software_choose_locale(s, err);
+	if (rc == ERR_OK)
 		rc = machine_etcd(s, err);
 	if (rc == ERR_OK)
 		rc = machine_hold_ports(s, err);
@@ -60,6 +62,8 @@ static enum err_code create_registry(struct setup *s, const json_t *identity, st
 		"tokens");
 	if (json_object_size(s->shared) > 0)
 		json_object_set(s->registry, "settings", s->shared);
+	if (s->locale[0] != '\0')
+		json_object_set_new(s->registry, "locale", json_string(s->locale));
 	/* The restored roles and rules are those of an adopted server too. */
 	bool adopted = s->o.adopt || json_is_true(json_path(s->original, "settings.adopted"));
 	if (json_object_set_new(s->registry, "adopted", json_boolean(adopted)) < 0)
@@ -83,6 +87,8 @@ static enum err_code create_node(struct setup *s, struct err *err)
 	machine_release_ports(s);
 	printf("Created the cluster %s with the node %s at %s. Its configuration: %s\n",
 		s->node.scope, s->name, s->host, s->config);
+	if (s->locale[0] != '\0')
+		printf("The locale of its databases is %s.\n", s->locale);
 	sizing_print(s);
 	if (s->backup != NULL)
 		printf("Its backups go to the stanza %s.\n", json_path_str(s->backup, "stanza"));

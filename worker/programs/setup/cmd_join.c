@@ -123,6 +123,10 @@ static enum err_code create_node(struct setup *s, struct err *err)
 		(!s->o.witness &&
 			backup_check_machine(s, json_object_get(facts, "backup"), err) != ERR_OK) ||
 		(!s->o.witness && machine_check_commit_module(s, facts, err) != ERR_OK) ||
+		(!s->o.witness &&
+			(software_check_locale(s, facts, err) != ERR_OK ||
+				software_check_libraries(
+					s, json_object_get(facts, "parameters"), err) != ERR_OK)) ||
 		(!s->o.witness && shared_check_machine(s, facts, false, err) != ERR_OK) ||
 		node_files_check(s, err) != ERR_OK || node_files_begin(s, identity, err) != ERR_OK)
 		return err->code;

@@ -196,6 +196,22 @@ static void write_access_rules(const struct setup *s, struct buf *out)
 	write_list(out, "      -", json_object_get(s->adopted, "pg_ident"));
 }
 
+static bool creates_data(const struct setup *s)
+{
+	return s->adopted == NULL && s->o.from_backup == NULL;
+}
+
+static void write_new_parameters(const struct setup *s, struct buf *out)
+{
+	line(out, "        log_line_prefix:", "%m [%p] %q%u@%d %a ",
+		"with user, database and application");
+	if (software_has_library(s, STATISTICS_LIBRARY))
+		line(out, "        shared_preload_libraries:", STATISTICS_LIBRARY, NULL);
+	line(out, "        wal_level: logical", NULL, "for subscriptions and CDC tools");
+	line(out, "        cron.use_background_workers: on", NULL,
+		"pg_cron has no certificate to log in with");
+}
+
 static void write_parameters(const struct setup *s, struct buf *out)
 {
 	const char *name;
@@ -203,6 +219,8 @@ static void write_parameters(const struct setup *s, struct buf *out)
 	line(out, "      parameters:", NULL, NULL);
 	if (s->adopted == NULL)
 		line(out, "        password_encryption: scram-sha-256", NULL, NULL);
+	if (creates_data(s))
+		write_new_parameters(s, out);
 	if (s->adopted == NULL && s->o.pooler)
 		line(out, "        max_connections: 200", NULL, "the poolers share them");
 	json_object_foreach(json_object_get(s->adopted, "parameters"), name, value)
@@ -211,6 +229,26 @@ static void write_parameters(const struct setup *s, struct buf *out)
 		config_add_text(out, name);
 		line(out, ":", json_string_value(value), NULL);
 	}
+}
+
+/* The server's messages stay English, so that they can be searched for. */
+static void write_initdb(const struct setup *s, struct buf *out)
+{
+	char psql[LIMIT_PATH + 8], command[2 * LIMIT_PATH];
+	json_auto_t *wal_dir = json_string(s->wal_dir);
+	AUTO_FREE char *quoted = json_dumps(wal_dir, JSON_ENCODE_ANY);
+	buf_adds(out, "  initdb: [data-checksums, encoding: UTF8, lc-messages: C, locale: ");
+	config_add_text(out, s->locale);
+	if (s->wal_dir[0] != '\0' && quoted != NULL)
+		buf_addf(out, ", waldir: %s", quoted);
+	buf_adds(out, "]\n");
+	out->failed |= quoted == NULL;
+	snprintf(psql, sizeof(psql), "%s/psql", s->bin_dir);
+	snprintf(command, sizeof(command),
+		"'%s' -Xqc 'CREATE EXTENSION IF NOT EXISTS " STATISTICS_LIBRARY "'", psql);
+	if (software_has_library(s, STATISTICS_LIBRARY) && access(psql, X_OK) == 0 &&
+		strchr(psql, '\'') == NULL)
+		line(out, "  post_bootstrap:", command, NULL);
 }
 
 /* Only the first node has this section, so no other node can ever create a cluster. */
@@ -227,11 +265,8 @@ static void write_bootstrap(const struct setup *s, struct buf *out)
 		return;
 	}
 	line(out, "\nbootstrap:", NULL, "used once, for the new cluster");
-	if (s->wal_dir[0] != '\0')
-		line(out, "  initdb:\n  - data-checksums\n  - encoding: UTF8\n  - waldir:",
-			s->wal_dir, NULL);
-	else if (s->adopted == NULL && s->o.from_backup == NULL)
-		line(out, "  initdb: [data-checksums, encoding: UTF8]", NULL, NULL);
+	if (creates_data(s))
+		write_initdb(s, out);
 	line(out, "  dcs:", NULL,
 		s->o.from_backup != NULL ? "the original's settings take precedence"
 					 : "afterwards: pgregentctl edit-config");
@@ -248,6 +283,7 @@ static void write_bootstrap(const struct setup *s, struct buf *out)
 		line(out, "    ignore_slots:", NULL, "the adopted server's; they are not dropped");
 	write_list(out, "    - name:", slots);
 	buf_adds(out, "    postgresql:\n      use_pg_rewind: true\n      use_slots: true\n"
+		      "      keep_logical_slots: true\n"
 		      "      reinit_broken_replica: true\n"
 		      "      remove_data_directory_on_diverged_timelines: true\n      basebackup: "
 		      "[checkpoint: fast]\n");

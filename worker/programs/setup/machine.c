@@ -363,15 +363,7 @@ enum err_code machine_postgres(struct setup *s, int major, struct err *err)
 /* Where Debian, a build from source and Enterprise Linux keep the server's modules. */
 bool machine_has_commit_module(const struct setup *s)
 {
-	static const char *const places[] = { "lib", "lib/postgresql", "lib64/pgsql" };
-	char path[LIMIT_PATH];
-	for (unsigned i = 0; i < ARRAY_LEN(places); i++) {
-		if (str_format(path, sizeof(path), "%s/../%s/" COMMIT_MODULE ".so", s->bin_dir,
-			    places[i]) &&
-			access(path, R_OK) == 0)
-			return s->major >= COMMIT_MODULE_MAJOR_MIN;
-	}
-	return false;
+	return s->major >= COMMIT_MODULE_MAJOR_MIN && software_has_library(s, COMMIT_MODULE);
 }
 
 enum err_code machine_check_commit_module(

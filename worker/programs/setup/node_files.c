@@ -302,6 +302,12 @@ enum err_code node_files_match(const struct setup *s, struct err *err)
 			"%s "
 			"already, and a second site begins on an empty machine",
 			s->name, s->node.scope);
+	if (o->locale != NULL && !str_eq(o->locale, json_path_str(s->registry, "locale")))
+		return err_set(err, ERR_CONFLICT, 0,
+			"--locale %s would have no effect: this machine is the node %s of cluster "
+			"%s "
+			"already. CREATE DATABASE with TEMPLATE template0 takes another locale",
+			o->locale, s->name, s->node.scope);
 	if (option_without_effect(s) != NULL)
 		return err_set(err, ERR_CONFLICT, 0,
 			"%s would have no effect: this machine is the node %s of cluster %s "

@@ -79,6 +79,8 @@ static const struct option {
 	{ "wal-dir", "DIR", BOTH, TEXT, AT(wal_dir), "a separate directory for pg_wal" },
 	{ "memory", "SIZE", BOTH, MEGABYTES, AT(memory_mb),
 		"size PostgreSQL for this much, such as 16GB (default: all)" },
+	{ "locale", "NAME", INIT, TEXT, AT(locale),
+		"how text is sorted, such as en_US.UTF-8 (default: LANG, or C.UTF-8)" },
 	{ "bin-dir", "DIR", BOTH, TEXT, AT(bin_dir), "PostgreSQL's programs" },
 	{ "socket-dir", "DIR", BOTH, TEXT, AT(socket_dir), "PostgreSQL's Unix socket" },
 	{ "user", "NAME", BOTH, TEXT, AT(user), "as root: the agent's user (default: postgres)" },
@@ -265,6 +267,9 @@ static enum err_code check_together(const struct options *o, struct err *err)
 	if (o->wal_dir != NULL && (o->adopt || o->from_backup != NULL || o->witness))
 		return err_set(err, ERR_INVAL, 0,
 			"--wal-dir is not possible with --adopt, --from-backup or --witness");
+	if (o->locale != NULL && (o->adopt || o->from_backup != NULL || o->standby_of != NULL))
+		return err_set(err, ERR_INVAL, 0,
+			"--locale is not possible with --adopt, --from-backup or --standby-of");
 	if (o->memory_mb != 0 && (o->adopt || o->witness))
 		return err_set(
 			err, ERR_INVAL, 0, "--memory has no effect with --adopt or --witness");

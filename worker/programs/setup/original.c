@@ -130,9 +130,12 @@ enum err_code original_find_postgres(struct setup *s, struct err *err)
 	int major = (int)json_path_int(s->original, "major");
 	const char *stanza = json_path_str(s->backup, "bootstrap_from.stanza");
 	enum err_code rc = machine_postgres(s, major, err);
+	const json_t *dynamic = json_path(s->original, "settings.dynamic");
+	if (rc == ERR_OK && machine_check_commit_module(s, dynamic, err) != ERR_OK)
+		return err->code;
 	if (rc == ERR_OK)
-		return machine_check_commit_module(
-			s, json_path(s->original, "settings.dynamic"), err);
+		return software_check_libraries(
+			s, json_path(dynamic, "postgresql.parameters"), err);
 	if (rc != ERR_NOTFOUND)
 		return rc;
 	if (s->o.bin_dir != NULL && s->major != 0)

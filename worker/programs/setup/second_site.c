@@ -23,7 +23,10 @@ enum err_code second_site_check(struct setup *s, struct err *err)
 	if (facts == NULL)
 		return err->code;
 	print_warnings(json_object_get(facts, "warnings"));
-	return machine_postgres(s, (int)json_path_int(facts, "postgres_major"), err);
+	if (machine_postgres(s, (int)json_path_int(facts, "postgres_major"), err) != ERR_OK ||
+		software_check_locale(s, facts, err) != ERR_OK)
+		return err->code;
+	return software_check_libraries(s, json_object_get(facts, "parameters"), err);
 }
 
 /* A standby needs the primary's max_connections, and after an exchange of roles the applications

@@ -15,6 +15,8 @@
 #define INIT_TTL_S	8
 #define DCS_PATIENCE_MS 20000
 
+#define STATISTICS_LIBRARY "pg_stat_statements"
+
 /* The command line. NULL: not given. */
 struct options {
 	const char *command, *words[WORDS_MAX];
@@ -22,6 +24,7 @@ struct options {
 		*socket_dir;
 	const char *backup, *from_backup, *from_stanza, *from_version, *to, *timeline, *authority;
 	const char *vip, *hostname, *wal_dir, *certificate, *standby_of, *site, *fast_failover;
+	const char *locale;
 	bool pooler, no_pooler;
 	const char *notify; /* a copy: the argument itself is overwritten */
 	int64_t memory_mb;  /* 0 = not given */
@@ -44,6 +47,7 @@ struct setup {
 	char socket_dir[LIMIT_PATH], listen[LIMIT_URL];
 	char reached_at[LIMIT_PATH]; /* --adopt: socket_dir, before it became the server's list */
 	char name[LIMIT_NAME], host[46];
+	char locale[LIMIT_NAME]; /* of the databases; "" = not known */
 	int major;
 	int held[WIRE_PORTS_MAX]; /* listening sockets on this node's ports; -1 = none */
 	bool first;		  /* this node creates the cluster */
@@ -86,6 +90,14 @@ json_t *machine_entry(const struct setup *s);
 bool address_normalize(const char *text, char out[static 46]);
 /* "HOST:PORT" in a static buffer. */
 const char *address_text(const char *host, int port);
+
+/* software.c. The first two set s->locale, and the others need machine_postgres() first. */
+MUST_USE enum err_code software_choose_locale(struct setup *s, struct err *err);
+MUST_USE enum err_code software_check_locale(struct setup *s, const json_t *facts, struct err *err);
+bool software_has_library(const struct setup *s, const char *name);
+/* parameters: those of the cluster's dynamic configuration; may be NULL. */
+MUST_USE enum err_code software_check_libraries(
+	const struct setup *s, const json_t *parameters, struct err *err);
 
 /* rpm_layout.c */
 /* The directory below which this system keeps the data directories of the programs in bin_dir. */

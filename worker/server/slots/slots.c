@@ -6,9 +6,11 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "common/config/value.h"
 #include "common/core/clock.h"
 #include "common/core/log.h"
 #include "common/core/str.h"
+#include "common/ext/json.h"
 #include "common/model/by_name.h"
 #include "worker/server/slots/slot_evidence.h"
 #include "worker/server/slots/slot_records.h"
@@ -242,6 +244,24 @@ static bool serves_table_sync(const struct pg_sql *f, const struct pg_slot *s)
 	return false;
 }
 
+/* A value that is no Boolean keeps the slots, because a drop cannot be undone. */
+bool slots_keeps_logical(const struct server *srv)
+{
+	const json_t *value = json_object_get(srv->pg.pg, "keep_logical_slots");
+	char text[64];
+	bool keeps;
+	if (value == NULL || json_is_null(value))
+		return false;
+	return !json_text(value, text, sizeof(text)) || !value_parse_bool(text, &keeps) || keeps;
+}
+
+bool slots_keeps_unnamed(const struct server *srv, const struct pg_slot *s)
+{
+	return slots_keeps_logical(srv) && !has_table_sync_name(s) &&
+	       slot_is_unnamed_logical(&srv->g->set, s) &&
+	       !slot_is_left_behind(srv->store->c, srv->g->welcome.name, &srv->probe.facts);
+}
+
 /* Returns false if the slot stays. */
 static bool reason_to_drop(const struct server *srv, const struct pg_slot *s, enum slot_drop *out)
 {
@@ -254,7 +274,8 @@ static bool reason_to_drop(const struct server *srv, const struct pg_slot *s, en
 	if (want != NULL && (want->logical != s->logical || !str_eq(want->database, s->database) ||
 				    !str_eq(want->plugin, s->plugin)))
 		return true;
-	if (set->pause || (s->logical && s->failover) || slots_ignored(set, s))
+	if (set->pause || (s->logical && s->failover) || slots_ignored(set, s) ||
+		slots_keeps_unnamed(srv, s))
 		return false;
 	/* An invalidated slot is dropped for recreation only if it is physical. A recreated logical
 	 * slot would let its consumer skip changes without an error. */

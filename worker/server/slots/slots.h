@@ -35,3 +35,6 @@ unsigned slots_to_copy(const struct server *srv);
 void slots_copy_begin(struct server *srv, struct seq_copy_slots *s);
 void slots_copy_ended(struct server *srv);
 void slots_promoting(struct server *srv);
+/* The setting postgresql.keep_logical_slots, and whether this slot stays only because of it. */
+bool slots_keeps_logical(const struct server *srv);
+bool slots_keeps_unnamed(const struct server *srv, const struct pg_slot *s);

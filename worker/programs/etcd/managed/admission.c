@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "common/config/load/dynamic.h"
+#include "common/config/params.h"
 #include "common/core/clock.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
@@ -200,20 +201,38 @@ static int64_t postgres_major(struct node *n, const struct entry *registry)
 }
 
 /* A node can join before the first one has written the dynamic configuration. */
-static bool protects_commits(struct node *n, const struct entry *registry)
+static json_t *current_configuration(struct node *n, const struct entry *registry)
 {
 	char key[4 * LIMIT_NAME];
 	AUTO(entry) config = { .doc = NULL };
 	if (str_format(key, sizeof(key), "%sconfig", n->prefix) &&
 		entry_get(n, registry->base, key, &config) && json_object_size(config.doc) > 0)
-		return dynamic_bool(config.doc, COMMIT_MODULE_SETTING, false);
+		return json_incref(config.doc);
 	struct local_config own;
 	struct err err = ERR_INIT;
-	bool protects =
-		local_load(&own, n->config, &err) == ERR_OK &&
-		dynamic_bool(json_path(own.tree, "bootstrap.dcs"), COMMIT_MODULE_SETTING, false);
+	json_t *first = local_load(&own, n->config, &err) == ERR_OK
+				? json_incref(json_path(own.tree, "bootstrap.dcs"))
+				: NULL;
 	local_done(&own);
-	return protects;
+	return first;
+}
+
+/* Adds what PostgreSQL needs of a new machine. Other parameters are left out, because they may hold
+ * secrets. Returns `facts`. */
+static json_t *with_software(struct node *n, const struct entry *registry, json_t *facts)
+{
+	static const char *const names[] = { "shared_preload_libraries", "dynamic_library_path" };
+	json_auto_t *dynamic = current_configuration(n, registry);
+	json_t *parameters = json_object();
+	for (unsigned i = 0; i < ARRAY_LEN(names); i++)
+		json_object_set(parameters, names[i],
+			params_get(json_path(dynamic, "postgresql.parameters"), names[i]));
+	json_object_set_new(facts, "parameters", parameters);
+	json_object_set_new(facts, COMMIT_MODULE_SETTING,
+		json_boolean(dynamic_bool(dynamic, COMMIT_MODULE_SETTING, false)));
+	json_object_set_new(facts, "postgres_major", json_integer(postgres_major(n, registry)));
+	json_object_set(facts, "locale", json_object_get(registry->doc, "locale"));
+	return facts;
 }
 
 /* Every member must archive into the same repository, so a new one gets this node's section backup.
@@ -247,11 +266,11 @@ static json_t *join(struct node *n, const json_t *request, bool commit, struct e
 		node_lock_ask(n, &e, CMD_JOIN, name, false, warnings, err) != ERR_OK)
 		return NULL;
 	if (!commit)
-		return json_pack("{s:b,s:O*,s:O*,s:O,s:I,s:o,s:o*}", COMMIT_MODULE_SETTING,
-			protects_commits(n, &e), "pooler", json_path(e.doc, "settings.pooler"),
-			"vip", json_path(e.doc, "settings.vip"), "warnings", warnings,
-			"postgres_major", (json_int_t)postgres_major(n, &e), "ports",
-			open_ports(n, e.doc), "backup", backup_section(n, false));
+		return with_software(n, &e,
+			json_pack("{s:O*,s:O*,s:O,s:o,s:o*}", "pooler",
+				json_path(e.doc, "settings.pooler"), "vip",
+				json_path(e.doc, "settings.vip"), "warnings", warnings, "ports",
+				open_ports(n, e.doc), "backup", backup_section(n, false)));
 	if (!authorities_complete(m->authorities, e.doc)) {
 		err_set(err, ERR_STATE, 0, "%s lacks the cluster's current authorities: try again",
 			n->set.self.host);
@@ -302,8 +321,7 @@ static json_t *link_site(struct node *n, json_t *request, bool commit, struct er
 		node_lock_ask(n, &e, CMD_LINK_SITE, scope, false, warnings, err) != ERR_OK)
 		return NULL;
 	if (!commit)
-		return json_pack("{s:O,s:I}", "warnings", warnings, "postgres_major",
-			(json_int_t)postgres_major(n, &e));
+		return with_software(n, &e, json_pack("{s:O}", "warnings", warnings));
 	if (registry_change(n, m->registry, DCS_MS, admit_site, request, &e, err) != ERR_OK ||
 		site_set_slot(n, scope, true, m->registry, &config, err) != ERR_OK)
 		return NULL;
