@@ -1,4 +1,4 @@
-"""The program of test_pooler_hosts.py. It runs as PID 1 in namespaces of its own. usage: on_three_hosts.py DIRECTORY STORY"""
+"""The program of test_pooler_hosts.py. It runs as PID 1 in namespaces of its own. usage: on_three_hosts.py DIRECTORY STORY PGBOUNCER"""
 import concurrent.futures
 import io
 import json
@@ -30,9 +30,14 @@ background = concurrent.futures.ThreadPoolExecutor(8)
 
 
 class Cluster(members.Cluster):
+    def __init__(self, setup, pgbouncer):
+        self.pgbouncer = pgbouncer
+        super().__init__(setup)
+
     def configuration(self, host):
-        return {**super().configuration(host), "pooler": {"listen": "*:%d" % PORT, "read_listen": "*:%d" % READ_PORT, "drain_timeout": 20,
-                                                          "authentication": {"password": "pooler-pass"}, "parameters": {"default_pool_size": 3}}}
+        pooler = {"listen": "*:%d" % PORT, "read_listen": "*:%d" % READ_PORT, "program": self.pgbouncer, "drain_timeout": 20,
+                  "authentication": {"password": "pooler-pass"}, "parameters": {"default_pool_size": 3}}
+        return {**super().configuration(host), "pooler": pooler}
 
     def healthy(self):
         problem = self.wait_healthy(time.monotonic(), members.HEAL_S)
@@ -168,8 +173,8 @@ def old_kernel(cluster):
     assert ["pidfd_getfd" in e["reason"] for e in events_of(other, "pooler_exited")] == [True]
 
 
-def main(directory, story):
-    cluster = Cluster(members.Setup("etcd3", "strict", False, 12, 0, [], 0, 0, logs=directory))
+def main(directory, story, pgbouncer):
+    cluster = Cluster(members.Setup("etcd3", "strict", False, 12, 0, [], 0, 0, logs=directory), pgbouncer)
     members.sql(cluster.roles[0], "CREATE ROLE app LOGIN PASSWORD '%s'" % poolers.PASSWORD)
     members.sql(cluster.roles[0], "CREATE TABLE written (id bigint); GRANT ALL ON written TO app")
     {"faults": faults, "healthy_work": healthy_work, "old_kernel": old_kernel}[story](cluster)

@@ -178,8 +178,9 @@ def test_pooler_read_port_avoids_an_old_replica_without_a_leader(build):
     assert server() != old.pg
 
 
-def test_pooler_does_not_wait_for_sessions(build):
-    cluster = build(n=2, section={"parameters": {"pool_mode": "session"}, "drain_timeout": 60})
+@pytest.mark.parametrize("section", [{}, {"program": poolers.NEWEST}], ids=["debian", "newest"])
+def test_pooler_does_not_wait_for_sessions(build, section):
+    cluster = build(n=2, section={**section, "parameters": {"pool_mode": "session"}, "drain_timeout": 60})
     old, new = cluster.members
     # The next client of a server connection inherits nothing, and the server still notices a lost pooler.
     changes = "SET search_path = ''; CREATE TEMP TABLE left_over (); PREPARE p AS SELECT; SELECT pg_advisory_lock(1)"

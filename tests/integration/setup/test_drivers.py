@@ -66,6 +66,8 @@ def switch_over(leader, successor):
 def test_each_driver_survives_the_loss_of_the_leader(machines, work, vip, pooler):
     first, second, third = machines
     token = first.init_cluster("--vip", vip, *["--pooler"] * pooler)
+    # The drivers take much CPU time, which must not cost the leader its key.
+    wait_cluster([first]).ok("pgregentctl", "edit-config", "--force", "--set", "ttl=24", "--set", "retry_timeout=10")
     for m in (second, third):
         m.join(token)
     assert wait_cluster(machines, "Quorum Standby") is first
