@@ -28,6 +28,9 @@
 /* Two runs take turns. That includes a killed run, whose last statement the server still executes.
  */
 static const char lock_sql[] = "SELECT pg_advisory_lock(hashtext('" MARK "'))";
+/* The session is idle while the replicas and the poolers are awaited. */
+static const char patient_sql[] = "SELECT set_config(name, '0', false) FROM pg_settings"
+				  " WHERE name IN ('idle_session_timeout', 'transaction_timeout')";
 /* Only the SCRAM verifier is sent. These settings keep that out of logs and statistics too. */
 static const char quiet_sql[] =
 	"SELECT set_config(name, quiet, false) FROM (VALUES ('log_statement', 'none'),"
@@ -96,6 +99,7 @@ static void add_mark(const struct run *r, struct buf *sql, const char *mark)
 static void plan(struct run *r, bool new_password)
 {
 	const char *const names[] = { r->app.role, r->app.database };
+	execute(r, patient_sql, "prepare the session");
 	execute(r, lock_sql, "wait for another create-app");
 	PGresult *state = checked(r,
 		sql_run_params(r->conn, state_sql,

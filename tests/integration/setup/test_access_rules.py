@@ -31,9 +31,9 @@ def served_strictly(m: Machine, port: int) -> bool:
                  "-connect", f"{m.address}:{port}").returncode == 0
 
 
-def refusal(m: Machine, port: int, password: str) -> str:
+def refusal(m: Machine, port: int, password: str, app: str = "shop") -> str:
     try:
-        with contextlib.closing(psycopg2.connect(host=m.address, port=port, user="shop", dbname="shop", password=password, sslmode="require",
+        with contextlib.closing(psycopg2.connect(host=m.address, port=port, user=app, dbname=app, password=password, sslmode="require",
                                                  connect_timeout=20)):
             return ""
     except psycopg2.OperationalError as e:
@@ -70,6 +70,8 @@ def test_a_cluster_of_the_last_release(work):
         assert "certificate_not_strict" not in first.run("pgregentctl", "doctor", "--format", "json").stdout
 
         assert "needs a mask" in first.run(*EDIT, "-s", "postgresql.pg_hba=[host all all 10.0.0.1 md5]").stderr
+        assert "needs a mask" in first.ok("curl", "-sk", "--cert", STATE + "/rest.crt", "--key", STATE + "/rest.key", "-XPATCH", "-d",
+                                          '{"postgresql": {"pg_hba": ["host all all 10.0.0.1 md5"]}}', f"https://{first.address}:8008/config")
         first.ok(*replace)
         wait_until(lambda: first.sql("SELECT count(*) FROM pg_hba_file_rules WHERE address = '10.78.0.254'") == "1", 60, "the list is in effect")
         second.join(token)
@@ -81,6 +83,11 @@ def test_a_cluster_of_the_last_release(work):
         # The rules for the poolers admit no other client from a node.
         for port, reason in (5432, "requires a valid client certificate"), (6432, "login rejected"):
             assert reason in second.run("psql", f"postgresql://shop:{password}@{first.address}:{port}/shop?sslmode=require", "-c", "").stderr
+
+        created = second.run("pgregentctl", "create-app", "till", "--format", "json")
+        assert "does not admit the role from this node" in created.stderr and "Warning" not in created.stderr, created
+        for m, port in (first, 6432), (second, 6432), (second, 6433):
+            assert refusal(m, port, json.loads(created.stdout)["password"], "till") == ""
 
         ban = "host shop all all reject"
         assert "Configuration changed" in second.ok(*EDIT, "--add-hba", ban)

@@ -109,7 +109,10 @@ def test_psql_query_and_create_app(work):
     with machines_on_bridge(work, 2) as machines:
         token = machines[0].init_cluster("--pooler")
         wait_cluster(machines[:1], bound=180)
-        machines[0].ok(*PATIENT, "-p", "log_statement=all", "-p", "log_min_duration_statement=0")
+        machines[0].ok(*PATIENT, "-p", "log_statement=all", "-p", "log_min_duration_statement=0",
+                       "-p", "shared_preload_libraries=pg_stat_statements")
+        wait_until(lambda: machines[0].run("pgregentctl", "restart", "--force") and "pg_stat_statements" in
+                   machines[0].sql("SHOW shared_preload_libraries"), 180, "pg_stat_statements is loaded", every=1)
         machines[1].join(token)
         wait_until(lambda: machines[0].members().get("node2", ("", ""))[1] == "streaming", 180, machines[1].logged, every=1)
         leader, replica = machines
@@ -136,6 +139,8 @@ def test_psql_query_and_create_app(work):
         late = create_app(replica, "late")
         log_in_with_each_string(work, late)
 
-        log = leader.logged() + replica.logged()
+        statistics = leader.sql("CREATE EXTENSION IF NOT EXISTS pg_stat_statements; SELECT query FROM pg_stat_statements")
+        assert 'CREATE ROLE "shop"' in statistics
+        log = leader.logged() + replica.logged() + statistics
         assert 'CREATE ROLE "shop"' in log and "SCRAM-SHA-256$" not in log
         assert [app["password"] for app in (shop, odd, renewed, late) if app["password"] in log] == []
