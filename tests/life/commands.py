@@ -128,15 +128,9 @@ def edit_config(site: Site) -> Order:
 
 
 def create_app(site: Site) -> Order:
-    """The database is dropped afterwards, because the steps that follow know only the ledger's databases."""
     name = f"shop{site.step}"
-
-    def exists() -> bool:
-        return bool(ask(site.leader, f"SELECT count(*) FROM pg_database WHERE datname = '{name}'"))
-
-    def drop(_: Command) -> None:
-        site.leader.type("pgregentctl", "psql", "-c", f"DROP DATABASE IF EXISTS {name} WITH (FORCE)")
-    return ctl(site, "create-app", name, effect=exists, afterwards=drop, keeps_unlogged=True)
+    return ctl(site, "create-app", name, keeps_unlogged=True,
+               effect=lambda: bool(ask(site.leader, f"SELECT count(*) FROM pg_database WHERE datname = '{name}'")))
 
 
 def set_names(site: Site) -> Order:
