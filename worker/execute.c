@@ -206,10 +206,9 @@ static void on_scripts_end(void *arg)
 /* The end of the agent ends all its jobs, and on_stop has just begun: it is what takes an address
  * away from this node. PostgreSQL has stopped and the key is released by now. The others
  * are to see the last state of this member: nobody writes it after us. */
-static void shutdown_done(struct worker *w, const struct ha_action *a)
+void execute_shutdown_due(struct worker *w)
 {
-	w->shutdown_leave = a->shutdown_done.leave_postgres;
-	if (w->shutdown_begun)
+	if (w->shutdown_begun || (!w->shutdown_leave && pooler_drain(&w->pooler)))
 		return;
 	w->shutdown_begun = true;
 	link_leaving(&w->g);
@@ -219,6 +218,12 @@ static void shutdown_done(struct worker *w, const struct ha_action *a)
 	w->shutdown_scripts = control_callbacks_await(&w->server.pg, on_scripts_end, w);
 	shutdown_bound(w, w->shutdown_scripts ? LIMIT_ON_STOP_MS : LAST_WRITE_MS);
 	shutdown_step(w);
+}
+
+static void shutdown_done(struct worker *w, const struct ha_action *a)
+{
+	w->shutdown_leave = a->shutdown_done.leave_postgres;
+	execute_shutdown_due(w);
 }
 
 static void leave(struct worker *w, const struct ha_action *a)

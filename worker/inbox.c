@@ -53,13 +53,8 @@ static void on_order(const struct msg_order *o, void *arg)
 	struct worker *w = arg;
 	if (o->kind == ORDER_RELOAD) {
 		on_reload(w);
-	} else if (o->kind == ORDER_SHUTDOWN && !w->shutdown_asked) {
-		log_info("shutdown requested");
-		w->shutdown_asked = true;
-		pooler_shutdown(&w->pooler);
-		citus_shutdown(w->server.citus);
-		link_notify(&w->g, "STOPPING=1");
-		turn_want(&w->g, "shutdown");
+	} else if (o->kind == ORDER_SHUTDOWN) {
+		graceful_stop_begin(w);
 	}
 }
 
@@ -339,6 +334,7 @@ void inbox_open(struct worker *w)
 	w->explain.config = &w->config;
 	w->explain.requests = &w->requests;
 	w->explain.view = &w->view;
+	w->explain.shutdown_waits_for = w->graceful.waits_for;
 	w->explain.etcd_nodes = &w->etcd_nodes;
 	w->etcd_nodes.g = &w->g;
 	w->etcd_nodes.store = &w->store;

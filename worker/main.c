@@ -94,6 +94,7 @@ static void after_turn(struct loop *l, void *arg)
 	site_follow(&w->server);
 	etcd_nodes_follow(&w->etcd_nodes);
 	pooler_follow(&w->pooler);
+	graceful_stop_follow(w);
 	vip_follow(&w->vip,
 		w->server.host.pg.state == PG_PROC_RUNNING && w->server.pg.role == PG_ROLE_PRIMARY);
 	vip_check_follow(&w->vip_check, &w->server, vip_seen_from_outside(&w->vip), explain_checked,

@@ -21,6 +21,15 @@ struct postponed {
 	struct loop_timer timer;
 };
 
+struct graceful_stop {
+	struct co co;
+	struct worker *worker; /* NULL until the supervisor orders the shutdown */
+	int64_t began_ms;
+	struct pgc conns[POOL_COUNT + 1];
+	unsigned server;     /* the one of them that is asked */
+	char waits_for[300]; /* the oldest transaction; "" = none */
+};
+
 struct worker {
 	struct worker_base g;
 	struct store store;
@@ -55,7 +64,9 @@ struct worker {
 	bool shutdown_scripts;		  /* callbacks still run */
 	struct loop_timer shutdown_timer; /* they, or the member key's last write, have this long */
 
-	bool shutdown_asked; /* inbox.c: by the supervisor */
+	/* graceful_stop.c */
+	struct graceful_stop graceful;
+	bool shutdown_asked; /* of the HA rules */
 };
 
 /* inbox.c: who hears what is reported upwards */
@@ -76,4 +87,8 @@ void view_build(struct worker *w);
 void view_snapshot(struct worker *w); /* there is a new one */
 
 void execute_plan(struct worker *w);
-void execute_exit_due(struct worker *w); /* the data directory was set aside */
+void execute_exit_due(struct worker *w);     /* the data directory was set aside */
+void execute_shutdown_due(struct worker *w); /* the pooler's clients may have left */
+
+void graceful_stop_begin(struct worker *w);
+void graceful_stop_follow(struct worker *w); /* after each turn of the loop */

@@ -7,6 +7,9 @@
  * and operators. With the owner's role, they would see less than there is. */
 #define SESSION_OPTIONS "-c search_path=pg_catalog -c role=none"
 
+/* The rows of pg_stat_activity that are not sessions of an agent or of its programs. */
+#define NOT_OF_THE_AGENT "application_name !~ '^(Patroni|pgregent)( |$)'"
+
 /* SQL_ASCII turns the conversion off, so that a quoted name reaches the server as it was quoted. */
 #define USER_DATABASE_OPTIONS                                                                      \
 	" -c client_encoding=SQL_ASCII -c standard_conforming_strings=on"                          \

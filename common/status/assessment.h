@@ -3,7 +3,8 @@
  * 1. health.c lists the conditions that hold, and decides Writes.
  * 2. obstacles.c decides for each member whether it is eligible.
  * 3. failover.c decides Failover, what it could lose, and how many nodes may be lost.
- * 4. health.c derives the level from all of that.
+ * 4. reboot.c decides Reboot.
+ * 5. health.c derives the level from all of that.
  *
  * A condition takes part through its flags in conditions.def. No I/O. */
 #pragma once
@@ -47,3 +48,6 @@ void obstacles_assess(const struct assessment *a);
 
 /* failover.c: sets failover, data_loss and may_fail in health. */
 void failover_assess(const struct assessment *a, json_t *health);
+
+/* reboot.c: whether the next node may be rebooted. health: with the verdicts of failover.c. */
+json_t *reboot_assess(const struct assessment *a, const json_t *health);

@@ -305,6 +305,7 @@ void status_assess(json_t *status)
 	votes_collect(status, a.leader);
 	obstacles_assess(&a);
 	failover_assess(&a, health);
+	json_object_set_new(health, "reboot", reboot_assess(&a, health));
 	json_object_set_new(health, "other_site", site_health_assess(a.leader));
 	enum entry_level level = json_array_size(conditions) > 0
 					 ? level_of(json_array_get(conditions, 0))

@@ -172,6 +172,8 @@ void text_print_health(const json_t *status)
 		member_str(json_object_get(health, "data_loss"), "text"));
 	text_paragraph(COLOUR_NONE, "May fail:", INDENT,
 		member_str(json_object_get(health, "may_fail"), "text"));
+	text_paragraph(COLOUR_NONE, "Reboot:", INDENT,
+		member_str(json_object_get(health, "reboot"), "text"));
 	print_other_site(json_object_get(health, "other_site"));
 }
 

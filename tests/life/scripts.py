@@ -44,7 +44,8 @@ STOPS = script(("stop_and_start", {"whole": True, "reboot": True}), ("stop_and_s
 PLACES = script(("new_addresses", {"whole": True}), "second_site", ("new_addresses", {"whole": False}), witness=True, subscriber=True)
 CUTS = script("cut_during_clone", "blackout", "cut_during_clone", ("power_cut", {"until_failover": True}), parent_of_root=True, mount_point=True,
               wal_volume=True, tablespace=True, file_system="xfs")
+REBOOTS = script(("reboot", {"leader": True}), ("reboot", {"leader": False}))
 MISTAKES = script(*mistakes.WEIGHTS)
-SCRIPTS = {"short": SHORT, "cuts": CUTS, "mistakes": MISTAKES, "stops": STOPS, "places": PLACES, "sites": SITES,
+SCRIPTS = {"short": SHORT, "cuts": CUTS, "mistakes": MISTAKES, "stops": STOPS, "reboots": REBOOTS, "places": PLACES, "sites": SITES,
            **REGRESSIONS, **SITE_REGRESSIONS}
 GROUPS = {"regressions": REGRESSIONS, "site-regressions": SITE_REGRESSIONS}

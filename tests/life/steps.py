@@ -11,7 +11,7 @@ import psycopg2
 import yaml
 
 from life import commands, mistakes
-from life.application import DATABASE, TEMPLATE
+from life.application import DATABASE, POOLER, TEMPLATE, Session
 from life.cluster_site import Site
 from life.commands import Order, was_refused
 from life.hosts import COMMAND_BOUND, Command, Host
@@ -81,7 +81,7 @@ class Life(mistakes.Mistakes):
         scale = 36 / sum(single.values())
         weights = {maker.__name__: weight * scale for maker, weight in single.items()} | {
             "interruption": 16, "overlap": 16, "maintenance_mode": 2, "power_cut": 3, "promised_failover": 4, "blackout": 2,
-            "node_stays_away": 3,
+            "node_stays_away": 3, "reboot": 4,
             "repository_unreachable": 2, "repository_full": 1, "repository_emptied": 1, "repository_moved": 1, "mistyped_retention": 1,
             "create_database": 3, "drop_database": 2, "dropped_database_restored": 2, "all_machines_lost": 1.5, "majority_lost": 0.7,
             "standby_cluster_and_back": 0.7, "stop_and_start": 3, "new_addresses": 2.5, "second_site": 1.5,
@@ -249,6 +249,31 @@ class Life(mistakes.Mistakes):
         else:
             self.cut_and_boot([self.rng.choice([leader, self.rng.choice([h for h in site.nodes if h.up])])])
         self.judge.settle()
+
+    def reboot(self, leader: bool | None = None) -> bool:
+        """The agent gets SIGTERM, as from systemd. If status has allowed that, an open transaction commits and the others go on."""
+        site = self.site
+        if not site.undisturbed():
+            return False
+        host = site.leader if leader else self.rng.choice([h for h in site.nodes if h.up and (leader is None or h is not site.leader)])
+        allowed = site.claims("reboot")
+        with Session(site.leader.address if host.witness else host.address, DATABASE, POOLER, "app") as session:
+            session.rows("BEGIN; SELECT count(*) FROM cold")
+            self.note(f"{host.name} is shut down")
+            host.terminate_agent()
+            time.sleep(self.rng.choice([0, 1, 7]))
+            try:
+                session.rows("COMMIT")
+            except psycopg2.Error as e:
+                if allowed:
+                    raise Violation(f"the shutdown of {host.name} has ended a transaction: {e}") from None
+        wait_until(lambda: host.agent.poll() is not None, 180, f"the agent of {host.name} exits", 0.2)
+        host.cut()
+        if allowed:
+            wait_until(site.primary_or_none, 60, f"a primary without {host.name}", 0.5)
+        host.boot()
+        self.judge.settle()
+        return True
 
     def cut_during_clone(self) -> bool:
         """The cut comes shortly after the base backup has written a certain file, the last of which is pg_control."""

@@ -216,6 +216,9 @@ void detect_cluster(struct explain *ex)
 	detect_address_change(ex);
 	if (ex->g->set.pause)
 		condition_holds(&ex->conditions, CONDITION_MAINTENANCE_MODE, .count = 0);
+	if (ex->shutdown_waits_for[0] != '\0')
+		condition_holds(&ex->conditions, CONDITION_SHUTDOWN_WAITS,
+			.reason = ex->shutdown_waits_for);
 	detect_stop(ex);
 	detect_site_order(ex);
 	if (!detect_dcs(ex))

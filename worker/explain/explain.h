@@ -97,7 +97,8 @@ struct explain {
 	struct vip_check *vip_check;
 	const struct fast_failover *fast_failover;
 	struct notify *notify;
-	const struct ha_view *view; /* of the last decision */
+	const struct ha_view *view;	/* of the last decision */
+	const char *shutdown_waits_for; /* a transaction; "" = none */
 
 	struct conditions conditions;
 	struct last_seen seen;

@@ -70,6 +70,13 @@ static void after(struct hold *h, int64_t ms, loop_timer_fn fn)
 	loop_timer_set(&h->pooler->g->loop, &h->timer, clock_boot_ms() + ms, fn, h);
 }
 
+/* A reboot of a node of pgregent init is to end no transaction, so it takes all the time it has. */
+static int64_t drain_limit_ms(const struct pooler *pl)
+{
+	bool reboots = pl->shutting_down && json_is_true(json_path(pl->g->tree, "raft.managed"));
+	return reboots ? URGENT_MS : pl->set.drain_ms;
+}
+
 /* ---- requests to the other members ---- */
 
 static struct http_call *post(
@@ -279,7 +286,7 @@ static void on_transactions(
 		return;
 	}
 	int count = PQntuples(rows);
-	int64_t limit_ms = h->pooler->set.drain_ms;
+	int64_t limit_ms = drain_limit_ms(h->pooler);
 	bool late = is_late(h);
 	bool some_old = count > 0 && age_ms(rows, 0) >= limit_ms;
 	bool all_old = count == 0 || age_ms(rows, count - 1) >= limit_ms;
@@ -315,7 +322,7 @@ static void responded(struct hold *h)
 	}
 	h->phase = HOLD_DRAINING;
 	h->drain_began_ms = clock_boot_ms();
-	h->drain_until_ms = h->drain_began_ms + h->pooler->set.drain_ms;
+	h->drain_until_ms = h->drain_began_ms + drain_limit_ms(h->pooler);
 	begin_round(NULL, h);
 }
 

@@ -37,6 +37,8 @@ static const char *const defaults[][2] = {
 	{ "default_pool_size", DEFAULT_AS_TEXT(POOLER_DEFAULT_POOL_SIZE) },
 	{ "max_client_conn", "1000" },
 	{ "listen_backlog", "1024" },
+	/* The worker takes over the port when it drains the clients. */
+	{ "so_reuseport", "1" },
 	{ "query_wait_timeout", "120" },
 	{ "client_login_timeout", "120" },
 	{ "server_login_retry", "0.1" },

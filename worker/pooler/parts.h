@@ -34,6 +34,8 @@ void pool_pause_step(struct co *co);
 void pool_reload_step(struct co *co);
 void pool_resume_step(struct co *co);
 void pool_sample_step(struct co *co);
+int pool_clients_of(const PGresult *pools);   /* of SHOW POOLS */
+void pool_check_port(struct pool_step *step); /* follow with CO_WAIT */
 void pool_end_old_step(struct co *co);
 const char *console_cell(const PGresult *rows, int row, const char *column); /* "" = none */
 
@@ -60,6 +62,10 @@ MUST_USE bool ini_path(const struct pool *pool, char out[static LIMIT_PATH]);
 /* The user's value of a parameter as it is written, else `otherwise`. */
 const char *ini_parameter(const struct pool *pool, const char *name, const char *otherwise,
 	char out[static LIMIT_PATH]);
+
+/* drain.c. NULL: the drain needs no step now. */
+co_fn drain_next_step(const struct pool *pool, int64_t now_ms);
+void pool_drain_step(struct co *co);
 
 /* hba_rules.c. rules: the list postgresql.pg_hba. own_role may log in from anywhere. */
 void hba_translate(const json_t *rules, const char *own_role, struct buf *out);

@@ -153,6 +153,9 @@ static co_fn next_step(struct pool *pool, int64_t now_ms)
 		return NULL;
 	if (pool->process.pid != 0 && (!pool_wanted(pool) || pool->silences >= SILENCES_MAX))
 		return pool_stop_step;
+	co_fn drain = drain_next_step(pool, now_ms);
+	if (drain != NULL)
+		return drain;
 	if (now_ms < pool->retry_ms)
 		return NULL;
 	if (pool->process.pid == 0)

@@ -14,6 +14,7 @@
  *   limits.c     shares max_connections among the poolers and the databases
  *   notices.c    a server has announced that it stops; this member's response
  *   hold.c       announces the stop of the local server, and waits for all members' responses
+ *   drain.c      lets the clients leave before the agent exits
  *   auth_role.c  creates the role and the views through which PgBouncer looks up passwords
  *   lookup.c     the SQL for that */
 #pragma once
@@ -97,6 +98,7 @@ struct pool {
 	/* private */
 	struct pgc admin;
 	bool process_known, inspected, reload_due, paused_by_us;
+	bool drained, closes_idle; /* drain.c */
 	unsigned failures, silences;
 	int64_t retry_ms, started_ms, paused_ms, counted_ms, sampled_ms;
 	uint64_t order_id;
@@ -159,6 +161,11 @@ struct pooler {
 	} lost;
 	bool cannot_see_sockets; /* that has been logged */
 
+	struct {
+		int64_t began_ms; /* 0 = it has not */
+		struct loop_timer timer;
+	} drain;
+
 	struct hold *hold;	     /* hold.c; made at its first use */
 	struct auth_role *auth_role; /* auth_role.c; the same */
 };
@@ -182,6 +189,10 @@ static inline bool pool_wanted(const struct pool *pool)
 
 /* route.c. The write port pauses at once if it leads to this member. */
 void pooler_member_was_fenced(struct pooler *pl, const char *member);
+/* drain.c. Begins to close the clients' connections and to stop PgBouncer, and returns true until
+ * that has finished or is overdue. New connections get no response until pooler_drain_end. */
+bool pooler_drain(struct pooler *pl);
+void pooler_drain_end(struct pooler *pl);
 /* limits.c. The least max_connections that the poolers cannot use up; 0 = not known. */
 int pooler_connections_needed(const struct pooler *pl);
 /* hold.c: this member or another one runs a pooler. */

@@ -3,15 +3,46 @@
 
 #include <arpa/inet.h>
 #include <errno.h>
+#include <linux/filter.h>
 #include <string.h>
 #include <sys/socket.h>
 
+#include "common/core/fd.h"
 #include "common/core/str.h"
 
-/* Returns 0 or an errno. The options are those with which PgBouncer binds. */
-static int try_bind(const char *address, int port)
+/* The socket drops each packet whose TTL is below the highest possible one, and clients send 64 or
+ * 128. It is the second socket of the port's group after PgBouncer's, and the group's program sends
+ * all new connections to that one. */
+static int take_over(struct port_check *check, int *fd, const struct sockaddr *at, socklen_t len)
 {
-	struct sockaddr_in v4 = { .sin_family = AF_INET, .sin_port = htons((uint16_t)port) };
+	struct sock_filter second = BPF_STMT(BPF_RET | BPF_K, 1);
+	struct sock_fprog program = { .len = 1, .filter = &second };
+	bool is_v4 = at->sa_family == AF_INET;
+	int on = 1, least_ttl = 255;
+	if (check->held_count == PORT_CHECK_HELD)
+		return EMFILE;
+	if (setsockopt(*fd, SOL_SOCKET, SO_REUSEPORT, &on, sizeof(on)) < 0 ||
+		setsockopt(*fd, is_v4 ? IPPROTO_IP : IPPROTO_IPV6,
+			is_v4 ? IP_MINTTL : IPV6_MINHOPCOUNT, &least_ttl, sizeof(least_ttl)) < 0 ||
+		bind(*fd, at, len) < 0 || listen(*fd, 1) < 0 ||
+		setsockopt(*fd, SOL_SOCKET, SO_ATTACH_REUSEPORT_CBPF, &program, sizeof(program)) <
+			0)
+		return errno;
+	check->held[check->held_count++] = *fd;
+	*fd = -1;
+	return 0;
+}
+
+void port_check_release(struct port_check *check)
+{
+	while (check->held_count > 0)
+		fd_close(&check->held[--check->held_count]);
+}
+
+/* Returns 0 or an errno. The options are those with which PgBouncer binds. */
+static int try_bind(struct port_check *check, const char *address)
+{
+	struct sockaddr_in v4 = { .sin_family = AF_INET, .sin_port = htons((uint16_t)check->port) };
 	struct sockaddr_in6 v6 = { .sin6_family = AF_INET6, .sin6_port = v4.sin_port };
 	bool is_v4 = inet_pton(AF_INET, address, &v4.sin_addr) == 1;
 	int on = 1;
@@ -22,15 +53,18 @@ static int try_bind(const char *address, int port)
 		(!is_v4 && setsockopt(fd, IPPROTO_IPV6, IPV6_V6ONLY, &on, sizeof(on)) < 0))
 		return errno;
 	const struct sockaddr *at = is_v4 ? (struct sockaddr *)&v4 : (struct sockaddr *)&v6;
-	return bind(fd, at, is_v4 ? sizeof(v4) : sizeof(v6)) < 0 ? errno : 0;
+	socklen_t len = is_v4 ? sizeof(v4) : sizeof(v6);
+	if (check->takes_over)
+		return take_over(check, &fd, at, len);
+	return bind(fd, at, len) < 0 ? errno : 0;
 }
 
 /* A name may have addresses of a family that this node lacks, but none may be in use. */
-static int try_addresses(const struct port_check *check)
+static int try_addresses(struct port_check *check)
 {
 	int result = EADDRNOTAVAIL;
 	for (unsigned i = 0; i < check->addresses.count; i++) {
-		int failure = try_bind(check->addresses.addrs[i], check->port);
+		int failure = try_bind(check, check->addresses.addrs[i]);
 		if (failure == EADDRINUSE)
 			return failure;
 		result = result == 0 ? 0 : failure;

@@ -106,12 +106,17 @@ static struct pool_queue longest_queue(const PGresult *rows)
 	return queue;
 }
 
+int pool_clients_of(const PGresult *pools)
+{
+	return sum_of(pools, "cl_active") + sum_of(pools, "cl_waiting");
+}
+
 static void take_counts(struct pool *pool, const PGresult *rows)
 {
 	pool->queue = longest_queue(rows);
 	stale_page(pool->pooler->g);
 	pool->waiting = sum_of(rows, "cl_waiting");
-	pool->clients = sum_of(rows, "cl_active") + pool->waiting;
+	pool->clients = pool_clients_of(rows);
 	pool->servers =
 		sum_of(rows, "sv_active") + sum_of(rows, "sv_idle") + sum_of(rows, "sv_used");
 	pool->counted_ms = clock_boot_ms();
@@ -193,14 +198,20 @@ static bool order_start(struct pool_step *step)
 	return true;
 }
 
+void pool_check_port(struct pool_step *step)
+{
+	struct pool *pool = step->pool;
+	pool->port_check.names = http_dns(pool->pooler->g->http);
+	pool->port_check.port = pool->pooler->set.listen[pool->kind].port;
+	memcpy(pool->port_check.hosts, pool->pooler->set.listen[pool->kind].hosts, LIMIT_URL);
+	co_call(&step->co, &pool->port_check.co, port_check_step);
+}
+
 void pool_start_step(struct co *co)
 {
 	STEP(co);
 	CO_BEGIN(co);
-	pool->port_check.names = http_dns(pool->pooler->g->http);
-	pool->port_check.port = pool->pooler->set.listen[pool->kind].port;
-	memcpy(pool->port_check.hosts, pool->pooler->set.listen[pool->kind].hosts, LIMIT_URL);
-	co_call(co, &pool->port_check.co, port_check_step);
+	pool_check_port(step);
 	CO_WAIT(co);
 	if (!co->ok)
 		pool_retry_later(pool, co->note);

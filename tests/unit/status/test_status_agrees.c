@@ -281,6 +281,7 @@ static void test_may_fail_is_exact(void **state)
 				fewest_fatal = __builtin_popcount(lost);
 		}
 		HOLDS(json_path_int(status, "health.may_fail.nodes") == fewest_fatal - 1);
+		HOLDS(!json_is_true(json_path(status, "health.reboot.ok")) || fewest_fatal > 1);
 	}
 }
 
@@ -317,11 +318,47 @@ static void test_a_replica_stuck_past_the_leader_has_no_lag(void **state)
 		"unknown: the leader race could be won by c"));
 }
 
+static void test_the_next_reboot_waits_for_every_role(void **state)
+{
+	static const struct {
+		unsigned count, voters;
+		bool strict, etcd_of_c_is_down;
+		const char *state_of_b, *text;
+	} rows[] = {
+		{ 3, 2, true, false, "streaming", "yes, any one node" },
+		{ 3, 2, false, false, "starting", "no: b is not streaming" },
+		{ 3, 1, false, false, "streaming", "no: c is not a quorum standby yet" },
+		{ 5, 4, false, true, "streaming", "no: c is not back in the embedded etcd" },
+		{ 2, 1, true, false, "streaming",
+			"no: commits could wait for a synchronous standby" },
+	};
+	(void)state;
+	for (unsigned i = 0; i < ARRAY_LEN(rows); i++) {
+		struct plan p = { .count = rows[i].count,
+			.voters = rows[i].voters,
+			.has_leader = true,
+			.embedded = rows[i].count > 2,
+			.set = { .sync_mode = SYNC_QUORUM, .sync_strict = rows[i].strict } };
+		json_auto_t *status = build(&p);
+		report(&p, status, 0, NULL);
+		json_object_set_new(
+			status_member(status, "b"), "state", json_string(rows[i].state_of_b));
+		json_object_set_new(
+			json_array_get(
+				json_object_get(status_member(status, "a"), "etcd_nodes"), 2),
+			"responds", json_boolean(!rows[i].etcd_of_c_is_down));
+		status_assess(status);
+		assert_string_equal(json_path_str(status, "health.reboot.text"), rows[i].text);
+		assert_int_equal(json_is_true(json_path(status, "health.reboot.ok")), i == 0);
+	}
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_nothing_contradicts),
 		cmocka_unit_test(test_may_fail_is_exact),
+		cmocka_unit_test(test_the_next_reboot_waits_for_every_role),
 		cmocka_unit_test(test_equal_candidates_are_listed),
 		cmocka_unit_test(test_a_replica_stuck_past_the_leader_has_no_lag),
 	};

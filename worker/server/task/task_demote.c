@@ -10,6 +10,7 @@
 #include "common/ext/json.h"
 #include "worker/ha/switchover/demotion.h"
 #include "worker/pooler/hold.h"
+#include "worker/pooler/pooler.h"
 #include "worker/postgres/operations/wal/archive.h"
 #include "worker/postgres/operations/lifecycle/control.h"
 #include "worker/server/keys.h"
@@ -313,6 +314,9 @@ static void stop_prepare(struct seq_demote *d)
 		.script_ms = how.script_ms,
 		.abandonable = how.abandonable,
 		.timeout_ms = how.timeout_ms,
+		.closes_sessions = d->state.mode == DEMOTE_SHUTDOWN &&
+				   d->srv->pooler->shutting_down &&
+				   json_is_true(json_path(d->srv->g->tree, "raft.managed")),
 		.skip_archive_backlog = how.restarts_here,
 		.on_shutdown = how.releases_early ? on_shut_down : NULL,
 		.drain = how.planned ? drain : NULL,

@@ -64,6 +64,14 @@ class Machine:
         self.power_on()
         self.start("pgregent", CONFIG)
 
+    def terminate_agent(self):
+        """As systemctl stop does, without the wait."""
+        for pid in descendants(self.agent.pid):
+            with contextlib.suppress(FileNotFoundError, ProcessLookupError), open(f"/proc/{pid}/comm") as name:
+                if name.read() == "pgregent\n":
+                    return os.kill(pid, signal.SIGTERM)
+        raise AssertionError("no agent runs on " + self.name)
+
     def inside(self, argv):
         return ["nsenter", "-t", str(self.init), "-n", "-m", "-p", "-i", "-u", *map(str, argv)]
 

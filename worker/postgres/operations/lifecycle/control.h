@@ -67,6 +67,7 @@ struct seq_stop {
 	int64_t timeout_ms;    /* 0 = none */
 	bool no_callback;      /* within a restart, unless that is cancelled */
 	bool abandonable;      /* a cancellation before the stop order leaves the server running */
+	bool closes_sessions;  /* between their transactions, for up to 5 s before a fast stop */
 	bool skip_archive_backlog; /* this server starts again, and archives the rest then */
 	/* Called once when pg_control says "shut down" (not: in recovery) while the postmaster
 	 * still runs. */
@@ -91,6 +92,7 @@ struct seq_stop {
 	} prepare, before;
 };
 void seq_stop_step(struct co *co);
+void sessions_close_step(struct co *co); /* sessions.c; runs in a seq_stop_part */
 
 /* Write recovery settings for a target; reload or start or restart. */
 struct seq_follow {

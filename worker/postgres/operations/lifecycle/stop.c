@@ -138,6 +138,11 @@ static void prepare_step(struct co *co)
 		if (!co->ok)
 			log_warning("before_stop: %s", co->note);
 	}
+	if (s->closes_sessions && s->mode == PG_STOP_FAST && !co->cancelled) {
+		s->before = (struct seq_stop_part){ .stop = s };
+		co_call(co, &s->before.co, sessions_close_step);
+		CO_WAIT(co);
+	}
 	CO_END(co);
 }
 

@@ -1,0 +1,87 @@
+/* Whether the next node may be rebooted. It may when the last one is back in every role, and the
+ * cluster can lose any one node. See assessment.h. */
+#include "common/status/assessment.h"
+#include "common/status/votes.h"
+
+static bool say(struct buf *text, const json_t *node, const char *what)
+{
+	const char *name = json_path_str(node, "name");
+	buf_adds(text, "no: ");
+	buf_add_shown(text, name != NULL ? name : json_path_or_empty(node, "address"));
+	buf_adds(text, what);
+	return true;
+}
+
+/* A standby that streams from another standby, or that has the tag nosync, never gets a vote. */
+static bool awaits_quorum(const struct assessment *a, const json_t *m)
+{
+	return str_eq(json_path_str(a->status, "settings.synchronous_mode"), "quorum") &&
+	       !is_true(a->status, "settings.standby_cluster") &&
+	       str_eq(json_path_str(m, "role"), "replica") &&
+	       !json_truthy(json_path(m, "tags.nosync")) &&
+	       !json_truthy(json_path(m, "tags.nofailover")) &&
+	       str_eq(json_path_str(m, "upstream"), json_path_str(a->status, "leader"));
+}
+
+static bool member_is_awaited(const struct assessment *a, const json_t *m, struct buf *text)
+{
+	if (is_true(m, "unreachable"))
+		return say(text, m, " does not respond");
+	if (condition_with(m, 0, CONDITION_SHUTDOWN_WAITS) != NULL)
+		return say(text, m, " is shutting down");
+	if (m != a->leader && !json_truthy(json_path(m, "tags.nostream"))) {
+		if (!str_eq(json_path_str(m, "state"), "streaming"))
+			return say(text, m, " is not streaming");
+		if (condition_with(m, 0, CONDITION_REPLICA_LAGS) != NULL)
+			return say(text, m, " has not caught up");
+		if (awaits_quorum(a, m))
+			return say(text, m, " is not a quorum standby yet");
+	}
+	return str_eq(json_path_str(m, "pooler.write.state"), "down") &&
+	       say(text, m, " has not opened its pooler");
+}
+
+static bool node_is_awaited(const struct assessment *a, struct buf *text)
+{
+	const json_t *nodes = json_path(a->status, "dcs.nodes");
+	const json_t *missing = condition_with(a->leader, 0, CONDITION_MEMBER_MISSING);
+	if (missing == NULL)
+		missing = condition_with(a->leader, 0, CONDITION_VIP_NOT_SERVED);
+	for (size_t i = 0; i < json_array_size(a->members); i++) {
+		if (member_is_awaited(a, json_array_get(a->members, i), text))
+			return true;
+	}
+	for (size_t i = 0; i < json_array_size(nodes); i++) {
+		if (!is_true(json_array_get(nodes, i), "responds"))
+			return say(text, json_array_get(nodes, i),
+				" is not back in the embedded etcd");
+	}
+	if (missing != NULL)
+		buf_addf(text, "no: see the condition %s", json_path_or_empty(missing, "name"));
+	return missing != NULL;
+}
+
+/* NULL: there is none. */
+static const char *cluster_obstacle(const struct assessment *a, const json_t *health)
+{
+	if (!is_true(health, "failover.ok"))
+		return "no other node is sure to take over; see Failover";
+	if (votes_margin(a->status) == 0)
+		return "the embedded etcd could lose its majority";
+	if (json_path_int(health, "may_fail.nodes") == 0)
+		return "commits could wait for a synchronous standby";
+	return NULL;
+}
+
+json_t *reboot_assess(const struct assessment *a, const json_t *health)
+{
+	AUTO(buf) text = BUF_INIT(ENTRY_TEXT_BYTES);
+	const char *obstacle = cluster_obstacle(a, health);
+	if (a->leader == NULL || !a->serves)
+		buf_adds(&text, "no: the cluster has no leader that serves");
+	else if (!node_is_awaited(a, &text) && obstacle != NULL)
+		buf_addf(&text, "no: %s", obstacle);
+	bool ok = text.len == 0;
+	buf_adds(&text, ok ? "yes, any one node" : "");
+	return assessment_answer(json_boolean(ok), &text);
+}
