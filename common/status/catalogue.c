@@ -11,11 +11,6 @@
 #include "common/core/utf8.h"
 #include "common/ext/json.h"
 
-/* A row of checks.def may still have its level as a word in quotes. */
-#define INITIAL(word) (word[word[0] == '"'] | 0x20)
-#define FINDING_LEVEL(word)                                                                        \
-	(INITIAL(word) == 'c' ? LEVEL_CRITICAL : INITIAL(word) == 'w' ? LEVEL_WARNING : LEVEL_INFO)
-
 static const struct entry entries[ENTRY_COUNT] = {
 #define HEADING(text)
 #define CONDITION(id, name, level, flags, delay_s, message, hint)                                  \
@@ -23,7 +18,7 @@ static const struct entry entries[ENTRY_COUNT] = {
 #define EVENT(id, name, level, flags, message, hint)                                               \
 	[EVENT_##id] = { name, false, LEVEL_##level, flags, 0, message, hint },
 #define FINDING(id, name, level, when, why, fix)                                                   \
-	[FINDING_##id] = { name, false, FINDING_LEVEL(#level), ONLY_DOCTOR, 0, when, fix },
+	[FINDING_##id] = { name, false, LEVEL_##level, ONLY_DOCTOR, 0, when, fix },
 #define CHECK_OF(...)
 #include "common/status/conditions.def"
 #include "common/status/events.def"
