@@ -256,7 +256,7 @@ const struct schema_row schema_rows[] = {
 	OPT(DCS ".postgresql.pg_ident", TEXTS, .pg = SCHEMA_PG_IDENT),
 	OPT(DCS ".postgresql.pg_ctl_timeout", NUMBER),
 	OPT(DCS ".postgresql.use_slots", BOOL, FIELD(SETTINGS, use_slots), DEFAULT(on), ABOUT(RELOAD, "members stream with replication slots")),
-	ALSO(DCS ".postgresql.keep_logical_slots", BOOL, ABOUT(RELOAD, "the leader keeps a [logical slot](logical-slots.md) that the configuration does not name; `pgregent init` turns it on", .by_default = "off")),
+	ALSO(DCS ".postgresql.keep_logical_slots", BOOL, FIELD(SETTINGS, keep_logical_slots), .hooks.read = read_keep_logical_slots, ABOUT(RELOAD, "the leader keeps a [logical slot](logical-slots.md) that the configuration does not name; `pgregent init` turns it on")),
 	ALSO(DCS ".postgresql.bin_dir", TEXT),
 	ALSO(DCS ".postgresql.bin_name", SECTION),
 	ALSO(DCS ".postgresql.bin_name.*", TEXT),

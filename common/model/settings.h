@@ -55,6 +55,7 @@ struct settings {
 	int64_t slot_wal_budget_bytes;	  /* X114; 0 = off */
 	bool switchover_on_low_wal_space; /* X111 */
 	bool use_slots;
+	bool keep_logical_slots; /* also those that the configuration does not name */
 	bool keep_slots; /* a setting of slots is invalid, so no slot is dropped for being unknown
 			  */
 	bool manage_standby_slots; /* as configured; see settings_manage_standby_slots */

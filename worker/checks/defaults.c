@@ -5,7 +5,6 @@
 #include "common/core/str.h"
 #include "common/ext/json.h"
 #include "worker/checks/checks.h"
-#include "worker/server/slots/slots.h"
 
 /* The settings of a library are listed only while it is loaded. */
 void checks_of_defaults(struct checks *ck, const json_t *settings)
@@ -28,7 +27,7 @@ void checks_of_defaults(struct checks *ck, const json_t *settings)
 	if (strstr(prefix, "%u") == NULL || strstr(prefix, "%d") == NULL)
 		checks_found(ck->doc, FINDING_LOG_WITHOUT_CLIENT, self,
 			"log_line_prefix lacks the user or the database");
-	if (!slots_keeps_logical(ck->server))
+	if (!ck->g->set.keep_logical_slots)
 		checks_found(ck->doc, FINDING_LOGICAL_SLOTS_DROPPED, self,
 			"postgresql.keep_logical_slots is off");
 }

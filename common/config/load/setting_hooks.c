@@ -7,6 +7,7 @@
 #include "common/config/sections/backup.h"
 #include "common/config/sections/fast_failover.h"
 #include "common/config/validate/validate.h"
+#include "common/config/value.h"
 #include "common/core/log.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
@@ -49,6 +50,17 @@ SHOW(slot_wal_budget)
 DERIVE_DEFAULT(last_leader_timeout)
 {
 	return ttl_s(in);
+}
+
+/* A value that is no Boolean keeps the slots, because a drop cannot be undone. */
+READ(keep_logical_slots)
+{
+	struct settings *s = in;
+	char text[64];
+	bool on;
+	s->keep_logical_slots =
+		value != NULL && !json_is_null(value) &&
+		(!json_text(value, text, sizeof(text)) || !value_parse_bool(text, &on) || on);
 }
 
 DERIVE_DEFAULT(hang_timeout)

@@ -232,6 +232,16 @@ static void switches_and_units_are_read(void **state)
 	}
 }
 
+static void an_invalid_value_drops_no_logical_slot(void **state)
+{
+	(void)state;
+	const struct schema_row *row =
+		setting_row(VALIDATE_DYNAMIC ".postgresql.keep_logical_slots");
+	expect(row, json_string("maybe"), json_true());
+	expect(row, json_array(), json_true());
+	expect(row, json_null(), json_false());
+}
+
 /* A default that is no value would end the worker when the setting is first needed. */
 static void each_default_is_a_value_of_its_row(void **state)
 {
@@ -251,6 +261,7 @@ int main(void)
 		cmocka_unit_test(defaults_follow_from_ttl),
 		cmocka_unit_test(reading_and_validating_have_one_range),
 		cmocka_unit_test(switches_and_units_are_read),
+		cmocka_unit_test(an_invalid_value_drops_no_logical_slot),
 		cmocka_unit_test(each_default_is_a_value_of_its_row),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -6,7 +6,6 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "common/config/value.h"
 #include "common/core/clock.h"
 #include "common/core/log.h"
 #include "common/core/str.h"
@@ -244,20 +243,9 @@ static bool serves_table_sync(const struct pg_sql *f, const struct pg_slot *s)
 	return false;
 }
 
-/* A value that is no Boolean keeps the slots, because a drop cannot be undone. */
-bool slots_keeps_logical(const struct server *srv)
-{
-	const json_t *value = json_object_get(srv->pg.pg, "keep_logical_slots");
-	char text[64];
-	bool keeps;
-	if (value == NULL || json_is_null(value))
-		return false;
-	return !json_text(value, text, sizeof(text)) || !value_parse_bool(text, &keeps) || keeps;
-}
-
 bool slots_keeps_unnamed(const struct server *srv, const struct pg_slot *s)
 {
-	return slots_keeps_logical(srv) && !has_table_sync_name(s) &&
+	return srv->g->set.keep_logical_slots && !has_table_sync_name(s) &&
 	       slot_is_unnamed_logical(&srv->g->set, s) &&
 	       !slot_is_left_behind(srv->store->c, srv->g->welcome.name, &srv->probe.facts);
 }

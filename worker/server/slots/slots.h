@@ -35,6 +35,5 @@ unsigned slots_to_copy(const struct server *srv);
 void slots_copy_begin(struct server *srv, struct seq_copy_slots *s);
 void slots_copy_ended(struct server *srv);
 void slots_promoting(struct server *srv);
-/* The setting postgresql.keep_logical_slots, and whether this slot stays only because of it. */
-bool slots_keeps_logical(const struct server *srv);
+/* Whether this slot stays only because of postgresql.keep_logical_slots. */
 bool slots_keeps_unnamed(const struct server *srv, const struct pg_slot *s);
