@@ -15,6 +15,7 @@
 #define ROUTE	    "/pgregent/backup"
 #define REQUEST_MS  40000
 #define SILENCE_MS  60000
+#define TURN_MS	    60000
 #define POLL_MIN_MS 100
 #define POLL_MAX_MS 10000
 
@@ -22,7 +23,15 @@ json_t *backup_post(struct ctl *c, const json_t *member, const char *route, cons
 	int64_t wait_ms, struct buf *why)
 {
 	struct answer a;
+	int64_t began_ms = clock_boot_ms();
 	rest_call(c, member, "POST", route, body, wait_ms, &a);
+	/* A member reads the repository for two clients at a time. It has begun nothing for a
+	 * third, so a caller that has no time limit waits for its turn. */
+	while (a.code == REPLY_BUSY && wait_ms == 0 && clock_boot_ms() - began_ms < TURN_MS) {
+		answer_done(&a);
+		backup_poll_sleep(began_ms);
+		rest_call(c, member, "POST", route, body, wait_ms, &a);
+	}
 	json_t *doc = answer_json_ok(&a);
 	const char *error = json_path_text(doc, "error");
 	buf_reset(why);

@@ -62,7 +62,8 @@ static void ask(struct requests *rq, uint64_t id, const char *step, const struct
 	const json_t *options)
 {
 	if (rq->backup_questions >= QUESTIONS_MAX) {
-		refuse(rq, id, 503, "earlier requests still wait for the repository: try again");
+		requests_refuse(rq, id, 503, REPLY_BUSY,
+			"earlier requests still wait for the repository: try again");
 		return;
 	}
 	struct pending *p = pending_new(rq, id);
