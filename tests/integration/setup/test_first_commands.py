@@ -58,7 +58,7 @@ def test_init_on_a_terminal_and_a_repeated_set(work):
         assert token_in(terminal.shown) and len(terminal.shown.split("pgregent join")[1].splitlines()) < 20, terminal.shown
         log = m.read(STATE + "/agent.log")
         assert "ready to accept connections" in log
-        assert not re.findall(r".*(?:not healthy enough|does not exist|wait for a server).*", log)
+        assert not re.findall(r'.*(?:not healthy enough|does not exist|wait for a server|"trust").*', log)
 
         assert m.ok("pgregent", "set", "--hostname", "a.example.org").splitlines()[-1].startswith("Changed.")
         assert m.ok("pgregent", "set", "--hostname", "a.example.org").splitlines()[-1].startswith("Not changed.")

@@ -237,7 +237,10 @@ static void write_initdb(const struct setup *s, struct buf *out)
 	char psql[LIMIT_PATH + 8], command[2 * LIMIT_PATH];
 	json_auto_t *wal_dir = json_string(s->wal_dir);
 	AUTO_FREE char *quoted = json_dumps(wal_dir, JSON_ENCODE_ANY);
-	buf_adds(out, "  initdb: [data-checksums, encoding: UTF8, lc-messages: C, locale: ");
+	/* The agent replaces initdb's pg_hba.conf, so its warning of "trust" would only mislead. */
+	buf_adds(out,
+		"  initdb: [data-checksums, encoding: UTF8, auth-local: peer, auth-host: reject, "
+		"lc-messages: C, locale: ");
 	config_add_text(out, s->locale);
 	if (s->wal_dir[0] != '\0' && quoted != NULL)
 		buf_addf(out, ", waldir: %s", quoted);
