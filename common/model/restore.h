@@ -56,10 +56,11 @@ enum restore_part {
 	RESTORE_PART_COUNT,
 };
 
+/* restore_steps.h has the names of those that pgregent-backup runs. */
 enum restore_step {
 	/* These run beside the HA cycle. */
 	RESTORE_STEP_PREPARE = 0,
-	RESTORE_STEP_CLEAN, /* remove the copy of an aborted attempt */
+	RESTORE_STEP_DISCARD_BESIDE, /* remove the copy of an aborted attempt */
 	/* These are TASK_RESTORE. */
 	RESTORE_STEP_STOP,
 	RESTORE_STEP_PROMOTE,	/* end the recovery of the copy, without clients */

@@ -9,6 +9,7 @@
 #include "common/core/str.h"
 #include "common/dcs/restore_key.h"
 #include "common/ext/json.h"
+#include "common/model/restore_steps.h"
 #include "common/model/temporary_copy.h"
 #include "common/status/catalogue.h"
 #include "ctl/backup/backup.h"
@@ -17,6 +18,7 @@
 #include "ctl/operations.h"
 
 #define MEMBER_KEYS_MS 40000
+#define PREPARED       RESTORE_FIELD_PREPARED "." /* the start of a JSON path */
 #define UNLOGGED_NOTE  "All unlogged tables will be empty.\n"
 
 struct run {
@@ -32,22 +34,28 @@ static const json_t *members(const struct run *r)
 	return json_object_get(r->v.doc, "members");
 }
 
+static json_t *parts_of_members(const struct run *r)
+{
+	return json_object_get(r->f.state, RESTORE_FIELD_MEMBERS);
+}
+
 static void decode(const json_t *state, void *arg)
 {
 	struct run *r = arg;
-	restore_decode(json_object_get(state, "restore"), &r->r);
+	restore_decode(json_object_get(state, RESTORE_FIELD_RESTORE), &r->r);
 }
 
 /* Returns the id of the restore. */
 static int64_t request(struct run *r, const json_t *member, const json_t *body)
 {
 	json_auto_t *doc = follow_request(&r->f, member, body);
-	return json_path_int(doc, "restore.id");
+	return json_path_int(doc, RESTORE_FIELD_RESTORE "." RESTORE_FIELD_ID);
 }
 
 static void change(struct run *r, const char *action, int64_t id)
 {
-	json_auto_t *body = json_pack("{s:s,s:I}", "action", action, "id", (json_int_t)id);
+	json_auto_t *body =
+		json_pack("{s:s,s:I}", "action", action, RESTORE_FIELD_ID, (json_int_t)id);
 	follow_read(&r->f);
 	request(r, NULL, body);
 }
@@ -57,7 +65,7 @@ static void change(struct run *r, const char *action, int64_t id)
 static enum restore_part part_of(const json_t *entry)
 {
 	for (enum restore_part part = RESTORE_PART_NONE; part < RESTORE_PART_COUNT; part++) {
-		if (str_eq(json_path_str(entry, "state"), restore_part_word(part)))
+		if (str_eq(json_path_str(entry, RESTORE_FIELD_STATE), restore_part_word(part)))
 			return part;
 	}
 	return RESTORE_PART_NONE;
@@ -93,7 +101,7 @@ static void show(const void *arg)
 		printf("Cause: %s\n", r->r.reason);
 		return;
 	}
-	json_object_foreach(json_object_get(r->f.state, "members"), name, entry)
+	json_object_foreach(parts_of_members(r), name, entry)
 	{
 		printf("  %s %s\n", name, parts[part_of(entry)]);
 	}
@@ -115,24 +123,25 @@ static unsigned count_parts(const struct run *r, enum restore_part part, bool no
 	unsigned count = 0;
 	const char *name;
 	json_t *entry;
-	json_object_foreach(json_object_get(r->f.state, "members"), name, entry)
+	json_object_foreach(parts_of_members(r), name, entry)
 	{
 		count += part_of(entry) == part &&
-			 !(not_serving && json_is_true(json_object_get(entry, "serves")));
+			 !(not_serving &&
+				 json_is_true(json_object_get(entry, RESTORE_FIELD_SERVES)));
 	}
 	return count;
 }
 
 static bool has_reached(const struct run *r, enum restore_phase phase)
 {
-	const json_t *lead = json_object_get(json_object_get(r->f.state, "members"), r->r.member);
+	const json_t *lead = json_object_get(parts_of_members(r), r->r.member);
 	bool silent = count_parts(r, RESTORE_PART_NONE, false) > 0;
 	if (r->r.phase != phase || phase == RESTORE_ABORTED)
 		return r->r.phase >= phase;
 	if (phase == RESTORE_PREPARING)
 		return !silent && count_parts(r, RESTORE_PART_RESTORING, false) == 0 &&
 		       part_of(lead) == RESTORE_PART_READY;
-	unsigned all = (unsigned)json_object_size(json_object_get(r->f.state, "members"));
+	unsigned all = (unsigned)json_object_size(parts_of_members(r));
 	unsigned serving =
 		count_parts(r, RESTORE_PART_NEW, false) - count_parts(r, RESTORE_PART_NEW, true);
 	return serving > 0 && serving + count_parts(r, RESTORE_PART_CLONING, false) == all;
@@ -204,12 +213,12 @@ static const json_t *most_wal(struct run *r, const json_t *body, bool *out_prima
 	json_array_foreach(members(r), i, m)
 	{
 		json_auto_t *old = follow_post(&r->f, m, body, 0);
-		if (old == NULL || !str_to_lsn(member_str(old, "lsn"), &lsn)) {
+		if (old == NULL || !str_to_lsn(member_str(old, RESTORE_FIELD_LSN), &lsn)) {
 			printf("  %s: %s\n", member_str(m, "name"), buf_str(&r->f.why));
 			continue;
 		}
-		int64_t timeline = json_path_int(old, "timeline");
-		bool was_primary = json_is_true(json_object_get(old, "was_primary"));
+		int64_t timeline = json_path_int(old, RESTORE_FIELD_TIMELINE);
+		bool was_primary = json_is_true(json_object_get(old, RESTORE_FIELD_WAS_PRIMARY));
 		/* The LSN of a primary is that of its last checkpoint, so a standby's may be
 		 * higher. */
 		if (timeline < best_timeline ||
@@ -230,8 +239,8 @@ static const json_t *member_to_lead(struct run *r, const char *target)
 	const json_t *leader = member_find(&r->v, r->v.leader);
 	/* The WAL that was not archived is read only from the member that is to lead. */
 	if (leader == NULL && str_eq(target, "latest")) {
-		json_auto_t *body = json_pack(
-			"{s:s,s:s,s:b}", "action", "check", "target", target, "position", true);
+		json_auto_t *body = json_pack("{s:s,s:s,s:b}", "action", "check",
+			RESTORE_FIELD_TARGET, target, RESTORE_OPTION_POSITION, true);
 		bool primary;
 		leader = most_wal(r, body, &primary);
 	}
@@ -250,9 +259,9 @@ static void flush_archive(struct run *r, const json_t *leader, json_t *body, str
 		return;
 	printf("Archiving the newest WAL of %s.\n", member_str(leader, "name"));
 	(void)fflush(stdout);
-	json_object_set_new(body, "flush", json_true());
+	json_object_set_new(body, RESTORE_OPTION_FLUSH, json_true());
 	json_decref(follow_post(&r->f, leader, body, 0));
-	json_object_del(body, "flush");
+	json_object_del(body, RESTORE_OPTION_FLUSH);
 	buf_adds(why, buf_str(&r->f.why));
 }
 
@@ -273,15 +282,16 @@ static void check(struct run *r, const json_t *lead, json_t *body)
 		fail("The restore is not possible; nothing was changed");
 	}
 	printf("The restore starts from backup %s (%s, ended %s), and replays timeline %d.\n",
-		member_str(plan, "backup"), backup_bytes(json_path_int(plan, "bytes")).s,
-		backup_time(json_path_int(plan, "backup_stop") * 1000000).s,
-		(int)json_path_int(plan, "timeline"));
-	if (json_path_int(plan, "given_up_from") != 0)
+		member_str(plan, RESTORE_FIELD_BACKUP),
+		backup_bytes(json_path_int(plan, RESTORE_FIELD_BYTES)).s,
+		backup_time(json_path_int(plan, RESTORE_FIELD_BACKUP_STOP) * 1000000).s,
+		(int)json_path_int(plan, RESTORE_FIELD_TIMELINE));
+	if (json_path_int(plan, RESTORE_FIELD_GIVEN_UP_FROM) != 0)
 		printf("Warning: the target lies in a major upgrade that began at about %s and was "
 		       "undone with --back. The restored data lacks all that the newer version "
 		       "committed.\n",
-			backup_time(json_path_int(plan, "given_up_from") * 1000000).s);
-	json_object_del(plan, "given_up_from");
+			backup_time(json_path_int(plan, RESTORE_FIELD_GIVEN_UP_FROM) * 1000000).s);
+	json_object_del(plan, RESTORE_FIELD_GIVEN_UP_FROM);
 	json_object_update(body, plan);
 	json_array_foreach(members(r), i, m)
 	{
@@ -297,12 +307,13 @@ static void check(struct run *r, const json_t *lead, json_t *body)
 static int64_t begin(struct run *r, const char *target)
 {
 	int64_t timeline = restore_option_timeline(r->a);
-	json_auto_t *body = json_pack("{s:s,s:s,s:I,s:b}", "action", "check", "target", target,
-		"timeline", (json_int_t)timeline, "timeline_fixed", timeline != 0);
+	json_auto_t *body = json_pack("{s:s,s:s,s:I,s:b}", "action", "check", RESTORE_FIELD_TARGET,
+		target, RESTORE_FIELD_TIMELINE, (json_int_t)timeline, RESTORE_FIELD_TIMELINE_FIXED,
+		timeline != 0);
 	const json_t *member = member_to_lead(r, target);
 	check(r, member, body);
 	json_object_set_new(body, "action", json_string("start"));
-	json_object_set_new(body, "only_check", json_boolean(args_has(r->a, "check")));
+	json_object_set_new(body, RESTORE_OPTION_ONLY_CHECK, json_boolean(args_has(r->a, "check")));
 	if (args_has(r->a, "check"))
 		interrupt_catch();
 	return request(r, member, body);
@@ -311,19 +322,19 @@ static int64_t begin(struct run *r, const char *target)
 static void print_loss(struct run *r)
 {
 	json_auto_t *own = follow_show_on(&r->f, member_find(&r->v, r->r.member));
-	const char *stopped = json_path_text(own, "prepared.stopped_at");
-	const char *at = json_path_text(own, "prepared.lsn");
-	uint64_t lsn = 0, position = (uint64_t)json_path_int(own, "position");
+	const char *stopped = json_path_text(own, PREPARED RESTORE_FIELD_STOPPED_AT);
+	const char *at = json_path_text(own, PREPARED RESTORE_FIELD_LSN);
+	uint64_t lsn = 0, position = (uint64_t)json_path_int(own, RESTORE_FIELD_POSITION);
 	const char *name;
 	json_t *entry;
-	json_object_foreach(json_object_get(r->f.state, "members"), name, entry)
+	json_object_foreach(parts_of_members(r), name, entry)
 	{
 		json_auto_t *doc = part_of(entry) == RESTORE_PART_FAILED
 					   ? follow_show_on(&r->f, member_find(&r->v, name))
 					   : NULL;
-		if (json_path_text(doc, "prepared.error") != NULL)
+		if (json_path_text(doc, PREPARED "error") != NULL)
 			printf("  %s: warning: it has no copy, and will be cloned: %s\n", name,
-				json_path_text(doc, "prepared.error"));
+				json_path_text(doc, PREPARED "error"));
 	}
 	if (str_eq(r->r.target, "latest") && !r->r.timeline_fixed) {
 		printf("The archived WAL was replayed. The rest follows when the primary has "
@@ -335,7 +346,7 @@ static void print_loss(struct run *r)
 	}
 	if (stopped == NULL)
 		printf("Warning: %s did not report whether the target was reached.\n", r->r.member);
-	else if (json_is_true(json_path(own, "prepared.ended_early")))
+	else if (json_is_true(json_path(own, PREPARED RESTORE_FIELD_ENDED_EARLY)))
 		printf("Warning: %s.\n", stopped);
 	else if (!str_eq(r->r.target, "latest"))
 		printf("The target was reached: %s\n", stopped);
@@ -443,7 +454,8 @@ static void undo(struct run *r)
 	if (r->r.data_id == 0)
 		fail("Cluster %s has no restore that could be undone", r->v.scope);
 	operations_ask(&r->v, CMD_RESTORE, NULL);
-	json_auto_t *body = json_pack("{s:s,s:s}", "action", "check", "target", RESTORE_UNDO);
+	json_auto_t *body =
+		json_pack("{s:s,s:s}", "action", "check", RESTORE_FIELD_TARGET, RESTORE_UNDO);
 	const json_t *member = best_old_data(r, body);
 	if (!agrees_to_undo(r, member_str(member, "name")))
 		fail("Nothing was changed");
@@ -482,9 +494,9 @@ static void finish(struct run *r)
 	{
 		json_auto_t *doc = follow_post(&r->f, m, body, 0);
 		printf("  %s: %s%s\n", member_str(m, "name"), doc == NULL ? "error: " : "",
-			doc == NULL			    ? buf_str(&r->f.why)
-			: json_path_int(doc, "removed") > 0 ? "removed the old data"
-							    : "had no old data");
+			doc == NULL					? buf_str(&r->f.why)
+			: json_path_int(doc, RESTORE_FIELD_REMOVED) > 0 ? "removed the old data"
+									: "had no old data");
 		r->c->status |= doc == NULL;
 	}
 	if (r->c->status == 0)

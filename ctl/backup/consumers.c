@@ -4,6 +4,7 @@
 #include "common/core/str.h"
 #include "common/ext/json.h"
 #include "common/model/managed.h"
+#include "common/model/restore_steps.h"
 #include "common/status/catalogue.h"
 #include "ctl/backup/backup.h"
 
@@ -22,8 +23,8 @@ static void gather(struct ctl *c, const json_t *members, json_t *slots, json_t *
 			printf("  %s: warning: its replication slots and their consumers are not "
 			       "known: %s\n",
 				member_str(m, "name"), buf_str(&why));
-		json_object_update(slots, json_path(doc, "consumers.slots"));
-		json_array_extend(clients, json_path(doc, "consumers.clients"));
+		json_object_update(slots, json_path(doc, RESTORE_FIELD_CONSUMERS ".slots"));
+		json_array_extend(clients, json_path(doc, RESTORE_FIELD_CONSUMERS ".clients"));
 	}
 }
 

@@ -9,6 +9,7 @@
 #include "common/core/str.h"
 #include "common/dcs/restore_key.h"
 #include "common/ext/json.h"
+#include "common/model/restore_steps.h"
 #include "worker/ha/cluster_ops/restore.h"
 #include "worker/requests/parts.h"
 #include "worker/server/backup/verification.h"
@@ -168,7 +169,8 @@ static void on_written(const struct dcs_event *e, void *arg)
 	if (p->holder.id != 0 && e->outcome != DCS_OK && e->outcome != DCS_UNKNOWN)
 		lock_release(p->rq, &p->holder, NULL, NULL);
 	if (e->outcome == DCS_OK)
-		answer(p->rq, p->id, json_pack("{s:o}", "restore", restore_encode(&p->restore)));
+		answer(p->rq, p->id,
+			json_pack("{s:o}", RESTORE_FIELD_RESTORE, restore_encode(&p->restore)));
 	else if (e->outcome == DCS_CONFLICT)
 		requests_refuse(p->rq, p->id, 409, REPLY_CHANGED_MEANWHILE,
 			"the restore has changed meanwhile: try again");
@@ -228,13 +230,15 @@ static void show(struct requests *rq, uint64_t id)
 			       : m->tags.nostream	  ? true
 						  : str_eq(m->replication_state, "streaming");
 		json_object_set_new(parts, m->name,
-			json_pack("{s:s,s:b}", "state", restore_part_word(part_of(c, m)), "serves",
+			json_pack("{s:s,s:b}", RESTORE_FIELD_STATE,
+				restore_part_word(part_of(c, m)), RESTORE_FIELD_SERVES,
 				follows && str_eq(m->state, "running") &&
 					m->timeline >= r->data_timeline));
 	}
-	json_t *doc = json_pack("{s:o?,s:o,s:o,s:O?,s:I}", "restore",
-		r != NULL ? restore_encode(r) : NULL, "members", parts, "consumers",
-		requests_consumers(rq), "prepared", restore_result_peek(rq->server), "position",
+	json_t *doc = json_pack("{s:o?,s:o,s:o,s:O?,s:I}", RESTORE_FIELD_RESTORE,
+		r != NULL ? restore_encode(r) : NULL, RESTORE_FIELD_MEMBERS, parts,
+		RESTORE_FIELD_CONSUMERS, requests_consumers(rq), RESTORE_FIELD_PREPARED,
+		restore_result_peek(rq->server), RESTORE_FIELD_POSITION,
 		(json_int_t)(f->valid ? pg_sql_position(f) : 0));
 	requests_describe_copy(rq, doc);
 	answer(rq, id, doc);
@@ -264,13 +268,16 @@ static bool describe(struct requests *rq, uint64_t id, const json_t *body, struc
 	json_auto_t *value = json_deep_copy(body);
 	int64_t new_id = clock_wall_us() / 1000;
 	json_object_update_new(value,
-		json_pack("{s:I,s:s,s:s,s:s,s:s,s:I,s:I,s:I,s:s}", "id",
-			(json_int_t)(new_id > c->restore.id ? new_id : c->restore.id + 1), "phase",
-			"preparing", "system_id", c->init, "member", rq->g->welcome.name, "reason",
-			"", "data_id", (json_int_t)(last != NULL ? last->data_id : 0),
-			"data_timeline", (json_int_t)(last != NULL ? last->data_timeline : 0),
-			"data_replaced", (json_int_t)(last != NULL ? last->data_replaced : 0),
-			"data_member", last != NULL ? last->data_member : ""));
+		json_pack("{s:I,s:s,s:s,s:s,s:s,s:I,s:I,s:I,s:s}", RESTORE_FIELD_ID,
+			(json_int_t)(new_id > c->restore.id ? new_id : c->restore.id + 1),
+			RESTORE_FIELD_PHASE, restore_phase_word(RESTORE_PREPARING),
+			RESTORE_FIELD_SYSTEM_ID, c->init, RESTORE_FIELD_MEMBER, rq->g->welcome.name,
+			RESTORE_FIELD_REASON, "", RESTORE_FIELD_DATA_ID,
+			(json_int_t)(last != NULL ? last->data_id : 0), RESTORE_FIELD_DATA_TIMELINE,
+			(json_int_t)(last != NULL ? last->data_timeline : 0),
+			RESTORE_FIELD_DATA_REPLACED,
+			(json_int_t)(last != NULL ? last->data_replaced : 0),
+			RESTORE_FIELD_DATA_MEMBER, last != NULL ? last->data_member : ""));
 	restore_decode(value, out);
 	out->version = c->restore.version;
 	if (out->phase == RESTORE_NONE)
@@ -283,13 +290,13 @@ static bool describe(struct requests *rq, uint64_t id, const json_t *body, struc
 static void check(struct requests *rq, uint64_t id, const json_t *body)
 {
 	struct restore r;
-	json_auto_t *options =
-		json_pack("{s:b,s:b}", "flush", json_is_true(json_object_get(body, "flush")),
-			"position", json_is_true(json_object_get(body, "position")));
+	json_auto_t *options = json_pack("{s:b,s:b}", RESTORE_OPTION_FLUSH,
+		json_is_true(json_object_get(body, RESTORE_OPTION_FLUSH)), RESTORE_OPTION_POSITION,
+		json_is_true(json_object_get(body, RESTORE_OPTION_POSITION)));
 	if (!describe(rq, id, body, &r))
 		return;
 	verification_give_way(rq->server);
-	ask(rq, id, "check", &r, options);
+	ask(rq, id, RESTORE_JOB_CHECK, &r, options);
 }
 
 static void start(struct requests *rq, uint64_t id, const json_t *body)
@@ -306,7 +313,8 @@ static void start(struct requests *rq, uint64_t id, const json_t *body)
 		refuse(rq, id, 400,
 			"backup and timeline are missing: the action check returns them");
 	else
-		submit_new(rq, id, &r, json_is_true(json_object_get(body, "only_check")));
+		submit_new(
+			rq, id, &r, json_is_true(json_object_get(body, RESTORE_OPTION_ONLY_CHECK)));
 }
 
 /* A member that does not know /restore would keep the leader key, or take it. */
@@ -333,7 +341,7 @@ static void confirm(struct requests *rq, uint64_t id, struct restore r)
 static void change(struct requests *rq, uint64_t id, const json_t *body, bool cancel)
 {
 	const struct restore *now = restore_peek(rq->store->c);
-	bool same = now != NULL && json_path_int(body, "id") == now->id;
+	bool same = now != NULL && json_path_int(body, RESTORE_FIELD_ID) == now->id;
 	char why[PGU_TEXT_BYTES + 64] = "no restore of that id is in progress";
 	if (same && now->phase == RESTORE_ABORTED)
 		snprintf(why, sizeof(why),
@@ -362,7 +370,7 @@ static void finish(struct requests *rq, uint64_t id)
 		(r != NULL && leader->timeline < r->data_timeline))
 		refuse(rq, id, 409, "the cluster has no running leader with the restored data");
 	else
-		ask(rq, id, "finish", NULL, NULL);
+		ask(rq, id, RESTORE_JOB_FINISH, NULL, NULL);
 }
 
 /* intent_is_known() has refused any other action. */

@@ -172,7 +172,7 @@ struct sim_op_result restore_job_ends(struct sim *s, int node, const struct sim_
 	case RESTORE_STEP_SET_ASIDE: return set_aside(s, node, &job->request);
 	case RESTORE_STEP_ACTIVATE: return activate(s, node, &job->request);
 	case RESTORE_STEP_FOLLOW: return follow(s, node, &job->request);
-	case RESTORE_STEP_CLEAN:
+	case RESTORE_STEP_DISCARD_BESIDE:
 	case RESTORE_STEP_DISCARD: s->nodes[node].ops.copy.id = 0; return DONE;
 	case RESTORE_STEP_STOP:
 	case RESTORE_STEP_KEYS:

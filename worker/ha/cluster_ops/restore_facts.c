@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "common/core/str.h"
+#include "common/model/restore_steps.h"
 #include "worker/ha/cluster_ops/restore.h"
 
 #define UNLESS_ABORTED                                                                             \
@@ -10,19 +11,20 @@
 
 /* The side jobs get several tries, in case their process was killed. */
 static const struct op_step steps[RESTORE_STEP_COUNT] = {
-	[RESTORE_STEP_PREPARE] = { OP_SIDE_JOB, "prepare", UNLESS_ABORTED, .tries_max = 3,
+	[RESTORE_STEP_PREPARE] = { OP_SIDE_JOB, RESTORE_JOB_PREPARE, UNLESS_ABORTED, .tries_max = 3,
 		.retry_ms = 5000 },
-	[RESTORE_STEP_CLEAN] = { OP_SIDE_JOB, "discard", .tries_max = 3, .retry_ms = 5000 },
+	[RESTORE_STEP_DISCARD_BESIDE] = { OP_SIDE_JOB, RESTORE_JOB_DISCARD, .tries_max = 3,
+		.retry_ms = 5000 },
 	[RESTORE_STEP_STOP] = { OP_STOP },
 	/* Limited to the phase "switching", so that an abort cancels this job even if a previous
 	 * worker started it. PostgreSQL is not restarted on the old data while the job runs
 	 * (X41). */
-	[RESTORE_STEP_PROMOTE] = { OP_JOB, "promote", OP_PHASE(RESTORE_SWITCHING) },
-	[RESTORE_STEP_SET_ASIDE] = { OP_JOB, "set-aside" },
+	[RESTORE_STEP_PROMOTE] = { OP_JOB, RESTORE_JOB_PROMOTE, OP_PHASE(RESTORE_SWITCHING) },
+	[RESTORE_STEP_SET_ASIDE] = { OP_JOB, RESTORE_JOB_SET_ASIDE },
 	[RESTORE_STEP_KEYS] = { OP_KEYS },
-	[RESTORE_STEP_ACTIVATE] = { OP_JOB, "activate" },
-	[RESTORE_STEP_FOLLOW] = { OP_JOB, "follow", .retry_ms = 200 },
-	[RESTORE_STEP_DISCARD] = { OP_JOB, "discard" },
+	[RESTORE_STEP_ACTIVATE] = { OP_JOB, RESTORE_JOB_ACTIVATE },
+	[RESTORE_STEP_FOLLOW] = { OP_JOB, RESTORE_JOB_FOLLOW, .retry_ms = 200 },
+	[RESTORE_STEP_DISCARD] = { OP_JOB, RESTORE_JOB_DISCARD },
 };
 
 const struct op_kind restore_kind = { .name = "restore",

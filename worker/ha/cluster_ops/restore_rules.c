@@ -70,7 +70,7 @@ static void preparing(struct step *s, const struct restore *r)
 	if (str_eq(r->member, s->v->name))
 		op_set_phase(s, RESTORE_ABORTED, s->v->restore.steps.error);
 	else if (s->v->restore.known && !restore_has_copy(s->v, r))
-		op_run_beside(s, RESTORE_STEP_CLEAN);
+		op_run_beside(s, RESTORE_STEP_DISCARD_BESIDE);
 }
 
 /* Whether the restore must be aborted instead of switching to the restored data. Every member
@@ -271,9 +271,9 @@ bool rule_restore(struct step *s)
 	if (r->phase == RESTORE_PREPARING && !in_the_way)
 		preparing(s, r);
 	if (r->phase == RESTORE_ABORTED && v->restore.known && !restore_has_copy(v, r))
-		op_run_beside(s, RESTORE_STEP_CLEAN);
+		op_run_beside(s, RESTORE_STEP_DISCARD_BESIDE);
 	if (r->phase == RESTORE_RESTORED && v->restore.known && v->restore.copy_id != r->id)
-		op_run_beside(s, RESTORE_STEP_CLEAN);
+		op_run_beside(s, RESTORE_STEP_DISCARD_BESIDE);
 	if (replace_data(s, r))
 		return true;
 	return op_resume_primary(s, r->phase == RESTORE_RESTORED ? RULE_X152 : RULE_X151);

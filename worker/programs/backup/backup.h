@@ -278,15 +278,16 @@ void step_expire(struct job *j);
 /* restore.c */
 void restore_promote(const struct repo *r, struct replay *p);
 struct path restore_setting(const struct restore *plan, bool to_end);
-void step_survey(struct job *j);
-void step_plan(struct job *j);
-void step_restore(struct job *j);
-void step_promote(struct job *j);
-void step_set_aside(struct job *j);
-void step_lead(struct job *j);
-void step_join(struct job *j);
-void step_abandon(struct job *j);
-void step_finish(struct job *j);
+/* common/model/restore_steps.h describes these. */
+void restore_step_survey(struct job *j);
+void restore_step_check(struct job *j);
+void restore_step_prepare(struct job *j);
+void restore_step_promote(struct job *j);
+void restore_step_set_aside(struct job *j);
+void restore_step_activate(struct job *j);
+void restore_step_follow(struct job *j);
+void restore_step_discard(struct job *j);
+void restore_step_finish(struct job *j);
 
 /* new_data.c */
 void step_clone(struct job *j);

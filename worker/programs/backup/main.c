@@ -16,6 +16,7 @@
 #include "common/core/runfile.h"
 #include "common/dcs/pg_upgrade_key.h"
 #include "common/ext/json.h"
+#include "common/model/restore_steps.h"
 #include "worker/programs/backup/leader_note.h"
 #include "worker/programs/backup/settings.h"
 #include "worker/programs/backup/temporary_copy.h"
@@ -45,15 +46,15 @@ static const struct step {
 	{ "copy-serve", step_copy_serve, COPY_STEP_LOCK, false },
 	{ "copy-remove", step_copy_remove, COPY_STEP_LOCK, false },
 	{ "layout", step_layout, NULL, false },
-	{ "survey", step_survey, NULL, false },
-	{ "check", step_plan, NULL, false },
-	{ "prepare", step_restore, "rst", false },
-	{ "promote", step_promote, "rst", false },
-	{ "set-aside", step_set_aside, "rst", false },
-	{ "activate", step_lead, "rst", false },
-	{ "follow", step_join, "rst", false },
-	{ "discard", step_abandon, "rst", false },
-	{ "finish", step_finish, "rst", false },
+	{ RESTORE_JOB_SURVEY, restore_step_survey, NULL, false },
+	{ RESTORE_JOB_CHECK, restore_step_check, NULL, false },
+	{ RESTORE_JOB_PREPARE, restore_step_prepare, "rst", false },
+	{ RESTORE_JOB_PROMOTE, restore_step_promote, "rst", false },
+	{ RESTORE_JOB_SET_ASIDE, restore_step_set_aside, "rst", false },
+	{ RESTORE_JOB_ACTIVATE, restore_step_activate, "rst", false },
+	{ RESTORE_JOB_FOLLOW, restore_step_follow, "rst", false },
+	{ RESTORE_JOB_DISCARD, restore_step_discard, "rst", false },
+	{ RESTORE_JOB_FINISH, restore_step_finish, "rst", false },
 	{ "inspect", step_inspect, NULL, false },
 	{ "clone", step_clone, "clone", true },
 	{ "bootstrap", step_bootstrap, "rst", true },
@@ -212,7 +213,8 @@ int main(int argc, char **argv)
 	if (step->run != step_copy_serve)
 		process_own_descendants();
 	/* These need the disk space, and pgBackRest's lock for restores. */
-	if (step->run == step_plan || step->run == step_restore || step->run == step_clone)
+	if (step->run == restore_step_check || step->run == restore_step_prepare ||
+		step->run == step_clone)
 		scratch_reclaim(&self.job);
 	if (step->lock != NULL) {
 		step_lock(&self.job, step->lock);

@@ -9,12 +9,13 @@
 #include "common/core/iso8601.h"
 #include "common/dcs/restore_key.h"
 #include "common/ext/json.h"
+#include "common/model/restore_steps.h"
 #include "worker/programs/backup/backup.h"
 
 static struct restore request_of(const struct job *j)
 {
 	struct restore r;
-	restore_decode(json_object_get(j->request, "restore"), &r);
+	restore_decode(json_object_get(j->request, RESTORE_FIELD_RESTORE), &r);
 	if (r.phase == RESTORE_NONE)
 		fail("the request names no restore");
 	return r;
@@ -31,7 +32,7 @@ static json_t *lsn_json(uint64_t lsn)
 
 static struct path dir_of(const struct job *j, const json_t *note)
 {
-	return path_of("%s/%s", j->work.s, json_path_str(note, "dir"));
+	return path_of("%s/%s", j->work.s, json_path_str(note, RESTORE_FIELD_DIR));
 }
 
 /* NULL: there is no copy. */
@@ -41,12 +42,14 @@ static json_t *read_note(const struct job *j)
 	json_t *note = files_read(path_of("%s/copy", j->work.s).s, &text)
 			       ? json_read(buf_str(&text), text.len, NULL)
 			       : NULL;
-	return json_path_text(note, "dir") != NULL && files_exist(dir_of(j, note).s) ? note : NULL;
+	return json_path_text(note, RESTORE_FIELD_DIR) != NULL && files_exist(dir_of(j, note).s)
+		       ? note
+		       : NULL;
 }
 
 static int64_t id_of(const json_t *note)
 {
-	return json_path_int(note, "id");
+	return json_path_int(note, RESTORE_FIELD_ID);
 }
 
 static json_t *need_note(const struct job *j, int64_t id)
@@ -68,7 +71,7 @@ static void write_note(const struct job *j, const json_t *note)
 }
 
 /* Data that was set aside stays, also if the note has named it for an undo. */
-void step_abandon(struct job *j)
+void restore_step_discard(struct job *j)
 {
 	files_remove(path_of("%s/copy", j->work.s).s);
 	copies_remove(j->other.s);
@@ -88,16 +91,17 @@ static json_t *kept_dirs(const struct job *j)
 	return kept;
 }
 
-void step_survey(struct job *j)
+void restore_step_survey(struct job *j)
 {
 	AUTO(buf) mark = BUF_INIT(32);
 	struct path file = path_of("%s/" RESTORE_MARK_FILE, j->data.s);
 	if (files_exist(file.s) && !files_read(file.s, &mark))
 		fail("could not read %s", file.s);
-	respond_with(j, "mark", json_integer(strtoll(buf_str(&mark), NULL, 10)));
-	respond_with(j, "copy", json_integer(id_of(read_note(j))));
-	respond_with(j, "kept", json_integer((json_int_t)json_array_size(kept_dirs(j))));
-	respond_with(j, "work_dir", text_json(j->work.s));
+	respond_with(j, RESTORE_FIELD_MARK, json_integer(strtoll(buf_str(&mark), NULL, 10)));
+	respond_with(j, RESTORE_FIELD_COPY_ID, json_integer(id_of(read_note(j))));
+	respond_with(
+		j, RESTORE_FIELD_KEPT, json_integer((json_int_t)json_array_size(kept_dirs(j))));
+	respond_with(j, RESTORE_FIELD_WORK_DIR, text_json(j->work.s));
 }
 
 /* ---- before the switch ---- */
@@ -144,9 +148,9 @@ static void respond_position(struct job *j, struct pg_control k)
 {
 	if (!k.valid)
 		fail("its data directory has no valid pg_control");
-	respond_with(j, "timeline", json_integer(pg_control_timeline(&k)));
-	respond_with(j, "lsn", lsn_json(control_lsn(&k)));
-	respond_with(j, "was_primary", json_boolean(k.min_recovery_lsn == 0));
+	respond_with(j, RESTORE_FIELD_TIMELINE, json_integer(pg_control_timeline(&k)));
+	respond_with(j, RESTORE_FIELD_LSN, lsn_json(control_lsn(&k)));
+	respond_with(j, RESTORE_FIELD_WAS_PRIMARY, json_boolean(k.min_recovery_lsn == 0));
 }
 
 static void respond_given_up(struct job *j, const struct repo *repo, const char *target)
@@ -157,12 +161,12 @@ static void respond_given_up(struct job *j, const struct repo *repo, const char 
 		return;
 	for (unsigned i = 0; repo_given_up(repo, i, &from_s, &to_s); i++) {
 		if (from_s * 1000000 < t.wall_us && t.wall_us < to_s * 1000000)
-			respond_with(j, "given_up_from", json_integer(from_s));
+			respond_with(j, RESTORE_FIELD_GIVEN_UP_FROM, json_integer(from_s));
 	}
 }
 
 /* With a backup in the request, another member has made the plan. */
-void step_plan(struct job *j)
+void restore_step_check(struct job *j)
 {
 	struct restore r = request_of(j);
 	struct repo repo;
@@ -170,13 +174,13 @@ void step_plan(struct job *j)
 		respond_position(j, need_old_data_to_lead(j, &r));
 		return;
 	}
-	if (json_is_true(json_path(j->request, "options.position"))) {
+	if (json_is_true(json_path(j->request, "options." RESTORE_OPTION_POSITION))) {
 		respond_position(j, data_control(j->data.s));
 		return;
 	}
 	close(step_lock(j, "expire"));
 	repo_need(j, &repo);
-	if (json_is_true(json_path(j->request, "options.flush"))) {
+	if (json_is_true(json_path(j->request, "options." RESTORE_OPTION_FLUSH))) {
 		archive_flush(&repo);
 		return;
 	}
@@ -187,13 +191,13 @@ void step_plan(struct job *j)
 		respond_given_up(j, &repo, r.target);
 	}
 	struct backup b = plan_find(&repo, r.backup);
-	respond_with(j, "target", json_string(r.target));
-	respond_with(j, "timeline_fixed", json_boolean(r.timeline_fixed));
-	respond_with(j, "backup", json_string(r.backup));
-	respond_with(j, "backup_stop", json_integer(b.stop_s));
-	respond_with(j, "bytes", json_integer(b.bytes));
-	respond_with(j, "timeline", json_integer(r.timeline));
-	respond_with(j, "replay_to", lsn_json(r.replay_to));
+	respond_with(j, RESTORE_FIELD_TARGET, json_string(r.target));
+	respond_with(j, RESTORE_FIELD_TIMELINE_FIXED, json_boolean(r.timeline_fixed));
+	respond_with(j, RESTORE_FIELD_BACKUP, json_string(r.backup));
+	respond_with(j, RESTORE_FIELD_BACKUP_STOP, json_integer(b.stop_s));
+	respond_with(j, RESTORE_FIELD_BYTES, json_integer(b.bytes));
+	respond_with(j, RESTORE_FIELD_TIMELINE, json_integer(r.timeline));
+	respond_with(j, RESTORE_FIELD_REPLAY_TO, lsn_json(r.replay_to));
 	check_member(&repo, &r);
 }
 
@@ -232,26 +236,27 @@ static json_t *restore_copy(struct job *j, const struct restore *r)
 	stop_check_tablespaces(&repo, r, j->other.s, &stop);
 	replay_run(j, &replay);
 	struct pg_control k = data_control(j->other.s);
-	return json_pack("{s:s,s:s,s:b,s:o,s:o,s:b}", "dir", "new", "stopped_at",
-		stop.lsn != 0 ? stop.text : "the end of the archived WAL", "ended_early",
-		stop.ended_early, "lsn", lsn_json(control_lsn(&k)), "stop_lsn", lsn_json(stop.lsn),
-		"stop_inclusive", stop.inclusive);
+	return json_pack("{s:s,s:s,s:b,s:o,s:o,s:b}", RESTORE_FIELD_DIR, "new",
+		RESTORE_FIELD_STOPPED_AT, stop.lsn != 0 ? stop.text : "the end of the archived WAL",
+		RESTORE_FIELD_ENDED_EARLY, stop.ended_early, RESTORE_FIELD_LSN,
+		lsn_json(control_lsn(&k)), RESTORE_FIELD_STOP_LSN, lsn_json(stop.lsn),
+		RESTORE_FIELD_STOP_INCLUSIVE, stop.inclusive);
 }
 
-void step_restore(struct job *j)
+void restore_step_prepare(struct job *j)
 {
 	struct restore r = request_of(j);
 	json_t *note = read_note(j);
 	if (id_of(note) != r.id) {
-		step_abandon(j);
+		restore_step_discard(j);
 		if (str_eq(r.target, RESTORE_UNDO)) {
 			need_old_data(j, &r);
-			note = json_pack(
-				"{s:o}", "dir", json_sprintf("before-%" PRId64, r.data_id));
+			note = json_pack("{s:o}", RESTORE_FIELD_DIR,
+				json_sprintf("before-%" PRId64, r.data_id));
 		} else {
 			note = restore_copy(j, &r);
 		}
-		json_object_set_new(note, "id", json_integer(r.id));
+		json_object_set_new(note, RESTORE_FIELD_ID, json_integer(r.id));
 		write_note(j, note);
 	}
 	json_object_update(j->response, note);
@@ -365,25 +370,27 @@ static int64_t promote_copy(const struct repo *repo, const struct restore *r, js
 {
 	AUTO(buf) faults = BUF_INIT(OUTPUT_MAX);
 	struct path dir = dir_of(repo->j, note), setting = restore_setting(r, true), wal;
-	struct stop stop = { .inclusive = json_is_true(json_object_get(note, "stop_inclusive")) };
-	bool to_end = setting.s[0] == '\0' || json_is_true(json_object_get(note, "ended_early"));
+	struct stop stop = { .inclusive = json_is_true(
+				     json_object_get(note, RESTORE_FIELD_STOP_INCLUSIVE)) };
+	bool to_end = setting.s[0] == '\0' ||
+		      json_is_true(json_object_get(note, RESTORE_FIELD_ENDED_EARLY));
 	struct replay replay = { .repo = repo,
 		.dir = dir.s,
 		.timeline = r->timeline,
 		.stop = &stop,
 		.setting = to_end ? NULL : setting.s,
 		.faults = &faults };
-	const char *stop_lsn = json_path_str(note, "stop_lsn");
+	const char *stop_lsn = json_path_str(note, RESTORE_FIELD_STOP_LSN);
 	if (stop_lsn != NULL && !str_to_lsn(stop_lsn, &stop.lsn))
 		fail("%s/copy is damaged", repo->j->work.s);
 	/* Without recovery.signal the next start would have replayed past the target. */
-	if (json_object_get(note, "promoting") != NULL)
+	if (json_object_get(note, RESTORE_FIELD_PROMOTING) != NULL)
 		fail("the end of the recovery was interrupted");
 	if (stop.lsn == 0)
 		plan_check_tablespaces(repo, r->backup);
 	if (str_eq(r->target, "latest"))
 		extend_to_latest(repo, r, &replay, &wal);
-	json_object_set_new(note, "promoting", json_true());
+	json_object_set_new(note, RESTORE_FIELD_PROMOTING, json_true());
 	write_note(repo->j, note);
 	restore_promote(repo, &replay);
 	if (replay.more_wal != NULL)
@@ -398,20 +405,21 @@ static int64_t promote_copy(const struct repo *repo, const struct restore *r, js
 
 /* An undo only chooses its timeline ID here. If it is aborted, the running data may take the same
  * ID, so the data that was set aside must not change before the decision. */
-void step_promote(struct job *j)
+void restore_step_promote(struct job *j)
 {
 	struct restore r = request_of(j);
 	json_t *note = need_note(j, r.id);
 	struct repo repo;
 	bool undo = str_eq(r.target, RESTORE_UNDO);
-	if (json_object_get(note, "timeline") == NULL) {
+	if (json_object_get(note, RESTORE_FIELD_TIMELINE) == NULL) {
 		repo_need(j, &repo);
 		if (undo)
 			need_old_data_to_lead(j, &r);
-		json_object_set_new(note, "replaces", json_integer(replaced_timeline(&repo)));
+		json_object_set_new(
+			note, RESTORE_FIELD_REPLACES, json_integer(replaced_timeline(&repo)));
 		int64_t timeline = undo ? highest_taken(&repo) + 1 : promote_copy(&repo, &r, note);
-		json_object_set_new(note, "timeline", json_integer(timeline));
-		json_object_set_new(note, "promote_later", json_boolean(undo));
+		json_object_set_new(note, RESTORE_FIELD_TIMELINE, json_integer(timeline));
+		json_object_set_new(note, RESTORE_FIELD_PROMOTE_LATER, json_boolean(undo));
 		write_note(j, note);
 	}
 	json_object_update(j->response, note);
@@ -427,18 +435,18 @@ static void promote_old_data(const struct job *j, const struct restore *r, json_
 	struct replay replay = { .repo = &repo, .dir = dir.s, .timeline = pg_control_timeline(&k) };
 	repo_need(j, &repo);
 	promote_above(&repo, &replay, r->data_timeline - 1);
-	json_object_del(note, "promote_later");
+	json_object_del(note, RESTORE_FIELD_PROMOTE_LATER);
 	write_note(j, note);
 }
 
 /* Where the data directory cannot be renamed, the rules replace it by a clone if nothing is lost.
  */
-void step_set_aside(struct job *j)
+void restore_step_set_aside(struct job *j)
 {
 	struct path obstacle = layout_obstacle(j);
 	if (obstacle.s[0] != '\0' && data_major(j->data.s) != 0) {
 		bool archived = layout_data_is_archived(j);
-		respond_with(j, "archived", json_boolean(archived));
+		respond_with(j, RESTORE_FIELD_ARCHIVED, json_boolean(archived));
 		fail("%s. %s", obstacle.s,
 			archived ? "The repository has all of the old data, so a clone replaces it"
 				 : "The old data may have commits that the repository lacks: "
@@ -447,21 +455,21 @@ void step_set_aside(struct job *j)
 	copies_set_aside(j, request_of(j).data_id);
 }
 
-void step_lead(struct job *j)
+void restore_step_activate(struct job *j)
 {
 	struct restore r = request_of(j);
 	json_t *note = need_note(j, r.data_id);
-	if (json_path_int(note, "timeline") != r.data_timeline)
+	if (json_path_int(note, RESTORE_FIELD_TIMELINE) != r.data_timeline)
 		fail("the restored copy is not on timeline %lld", (long long)r.data_timeline);
-	if (json_is_true(json_object_get(note, "promote_later")))
+	if (json_is_true(json_object_get(note, RESTORE_FIELD_PROMOTE_LATER)))
 		promote_old_data(j, &r, note);
 	copies_activate(j, dir_of(j, note).s, r.data_id);
-	step_abandon(j);
+	restore_step_discard(j);
 }
 
 /* With the history and the first segment of the new timeline in pg_wal, the standby cannot read on
  * in the abandoned one. */
-void step_join(struct job *j)
+void restore_step_follow(struct job *j)
 {
 	static struct lineage l; /* large */
 	struct restore r = request_of(j);
@@ -490,10 +498,10 @@ void step_join(struct job *j)
 	files_remove(path_of("%s/recovery.signal", dir.s).s);
 	files_write(path_of("%s/standby.signal", dir.s).s, "");
 	copies_activate(j, dir.s, r.data_id);
-	step_abandon(j);
+	restore_step_discard(j);
 }
 
-void step_finish(struct job *j)
+void restore_step_finish(struct job *j)
 {
 	json_t *kept = kept_dirs(j), *name;
 	size_t i;
@@ -502,5 +510,5 @@ void step_finish(struct job *j)
 		copies_remove(path_of("%s/%s", j->work.s, json_string_value(name)).s);
 	}
 	rmdir(j->work.s);
-	respond_with(j, "removed", json_integer((json_int_t)json_array_size(kept)));
+	respond_with(j, RESTORE_FIELD_REMOVED, json_integer((json_int_t)json_array_size(kept)));
 }

@@ -14,6 +14,7 @@
 #include "common/dcs/pg_upgrade_key.h"
 #include "common/dcs/restore_key.h"
 #include "common/ext/json.h"
+#include "common/model/restore_steps.h"
 #include "worker/postgres/config/syncfs.h"
 #include "worker/postgres/operations/clone/bootstrap.h"
 #include "worker/server/backup/backup.h"
@@ -304,8 +305,8 @@ void backup_command(struct server *srv, const char *step, const struct restore *
 	json_object_update_new(request,
 		json_pack("{s:o,s:b,s:o?,s:o?,s:O?}", "local", local, "primary",
 			backup_is_primary(srv), "upgrade", u != NULL ? pgu_encode(u) : NULL,
-			"restore", restore != NULL ? restore_encode(restore) : NULL, "options",
-			options));
+			RESTORE_FIELD_RESTORE, restore != NULL ? restore_encode(restore) : NULL,
+			"options", options));
 	AUTO_FREE char *text = request != NULL ? json_compact(request) : NULL;
 	host_cmd_env(out, "PGREGENT_BACKUP", text != NULL ? text : "");
 }

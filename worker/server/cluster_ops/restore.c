@@ -6,6 +6,7 @@
 #include "common/core/str.h"
 #include "common/dcs/restore_key.h"
 #include "common/ext/json.h"
+#include "common/model/restore_steps.h"
 #include "worker/ha/cluster_ops/restore.h"
 #include "worker/server/backup/backup.h"
 #include "worker/server/cluster_ops/driver.h"
@@ -41,10 +42,12 @@ static void on_survey(struct host *h, const struct host_reply *r, void *arg)
 		return;
 	}
 	w->facts.known = !w->survey_outdated;
-	w->facts.mark = json_path_int(doc, "mark");
-	w->facts.copy_id = json_path_int(doc, "copy");
-	if (json_path_int(doc, "kept") == 0 || json_path_str(doc, "work_dir") == NULL ||
-		!str_copy(w->kept_in, sizeof(w->kept_in), json_path_str(doc, "work_dir")))
+	w->facts.mark = json_path_int(doc, RESTORE_FIELD_MARK);
+	w->facts.copy_id = json_path_int(doc, RESTORE_FIELD_COPY_ID);
+	if (json_path_int(doc, RESTORE_FIELD_KEPT) == 0 ||
+		json_path_str(doc, RESTORE_FIELD_WORK_DIR) == NULL ||
+		!str_copy(
+			w->kept_in, sizeof(w->kept_in), json_path_str(doc, RESTORE_FIELD_WORK_DIR)))
 		w->kept_in[0] = '\0';
 }
 
@@ -67,7 +70,7 @@ const struct restore_facts *restore_facts_peek(struct server *srv)
 		 srv->host.told && clock_boot_ms() >= w->survey_again_ms) {
 		w->surveying = true;
 		w->survey_outdated = false;
-		backup_job(srv, "survey", NULL, NULL, on_survey, w);
+		backup_job(srv, RESTORE_JOB_SURVEY, NULL, NULL, on_survey, w);
 	}
 	return &w->facts;
 }
@@ -153,10 +156,11 @@ static void job_ended(struct op_driver *d, unsigned step, json_t *doc)
 		w->prepared = json_incref(doc);
 	}
 	if (step == RESTORE_STEP_SET_ASIDE)
-		w->facts.old_is_archived = json_is_true(json_object_get(doc, "archived"));
+		w->facts.old_is_archived =
+			json_is_true(json_object_get(doc, RESTORE_FIELD_ARCHIVED));
 	if (doc != NULL && step == RESTORE_STEP_PROMOTE) {
-		w->facts.promoted_to = json_path_int(doc, "timeline");
-		w->facts.replaces = json_path_int(doc, "replaces");
+		w->facts.promoted_to = json_path_int(doc, RESTORE_FIELD_TIMELINE);
+		w->facts.replaces = json_path_int(doc, RESTORE_FIELD_REPLACES);
 	}
 }
 
