@@ -56,10 +56,11 @@
 #define RESTORE_OPTION_FLUSH	"flush"	   /* archive the primary's newest WAL */
 #define RESTORE_OPTION_POSITION "position" /* report how far the data directory has got */
 /* Beside the plan. Times are seconds since 1970. */
-#define RESTORE_FIELD_BACKUP_STOP   "backup_stop"
-#define RESTORE_FIELD_BYTES	    "bytes"	    /* of the backup's data */
-#define RESTORE_FIELD_GIVEN_UP_FROM "given_up_from" /* an undone major upgrade covers the target   \
-						     */
+#define RESTORE_FIELD_BACKUP_STOP "backup_stop"
+#define RESTORE_FIELD_BYTES	  "bytes" /* of the backup's data */
+#define RESTORE_FIELD_GIVEN_UP_FROM                                                                \
+	"given_up_from" /* an undone major upgrade covers the target                               \
+			 */
 /* Beside RESTORE_FIELD_TIMELINE, for the option position and for an undo. */
 #define RESTORE_FIELD_LSN	  "lsn"
 #define RESTORE_FIELD_WAS_PRIMARY "was_primary"

@@ -4,6 +4,11 @@
  * document is also stored with the copy, so its names are stable. */
 #pragma once
 
+/* The steps of pgregent-backup. */
+#define COPY_JOB_RESTORE "copy-restore"
+#define COPY_JOB_SERVE	 "copy-serve" /* runs as long as the server */
+#define COPY_JOB_REMOVE	 "copy-remove"
+
 /* In the response of a step or of the REST API: the document. It is missing if there is no copy. */
 #define COPY_DOCUMENT "copy"
 /* In the response of the REST API: the agent has just started, and has not looked for a copy yet.

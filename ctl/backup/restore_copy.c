@@ -129,6 +129,23 @@ static void print_commands(const struct follower *f, const json_t *member, const
 	printf("Remove the copy when you are done:\n  %s --remove-copy\n", buf_str(&removal));
 }
 
+static void print_start_command(const struct follower *f, const json_t *member, const json_t *copy)
+{
+	AUTO(buf) line = BUF_INIT(LINE_BYTES);
+	const char *const words[] = { "--to", member_str(copy, COPY_TARGET), "--copy", "--member",
+		member_str(member, "name") };
+	add_own_command(f, "restore", &line);
+	for (unsigned i = 0; i < ARRAY_LEN(words); i++)
+		backup_add_word(&line, words[i], false);
+	if (json_path_int(copy, COPY_TIMELINE) != 0)
+		buf_addf(&line, " --timeline %lld", (long long)json_path_int(copy, COPY_TIMELINE));
+	if (json_path_text(copy, COPY_DATABASE) != NULL) {
+		backup_add_word(&line, "--database", false);
+		backup_add_word(&line, member_str(copy, COPY_DATABASE), false);
+	}
+	printf("Start it again:\n  %s\n", buf_str(&line));
+}
+
 static void print_copy(const struct follower *f, const json_t *member, const json_t *copy)
 {
 	const char *error = json_path_text(copy, COPY_ERROR);
@@ -149,6 +166,8 @@ static void print_copy(const struct follower *f, const json_t *member, const jso
 		printf("Warning: %s\n", member_str(copy, COPY_WARNING));
 	if (is_in_state(copy, COPY_RUNNING))
 		print_commands(f, member, copy);
+	else if (is_in_state(copy, COPY_STOPPED) && json_path_text(copy, COPY_TARGET) != NULL)
+		print_start_command(f, member, copy);
 }
 
 json_t *restore_copy_gather(struct follower *f)
@@ -200,7 +219,7 @@ static const json_t *choose_member(const struct follower *f)
 	return member != NULL ? member : json_array_get(members(f), f->asked);
 }
 
-/* A finished copy of the target latest lacks what was committed since. */
+/* A running copy of the target latest lacks what was committed since. */
 static bool is_same(const json_t *copy, const json_t *body)
 {
 	static const char *const keys[] = { COPY_TARGET, COPY_TIMELINE, COPY_DATABASE };
@@ -208,9 +227,9 @@ static bool is_same(const json_t *copy, const json_t *body)
 		if (!json_equal(json_object_get(copy, keys[i]), json_object_get(body, keys[i])))
 			return false;
 	}
-	return is_in_state(copy, COPY_RESTORING) ||
-	       (!is_in_state(copy, COPY_REMOVING) &&
-		       !str_eq(member_str(copy, COPY_TARGET), "latest"));
+	return !is_in_state(copy, COPY_REMOVING) &&
+	       !(is_in_state(copy, COPY_RUNNING) &&
+		       str_eq(member_str(copy, COPY_TARGET), "latest"));
 }
 
 static void agree_to_replace(struct follower *f, const json_t *member, const json_t *copy)

@@ -87,6 +87,20 @@ def test_a_dropped_table_comes_back(backups):
     pid = copy_pid(n0)
     assert printed(b.ctl("restore", "--to", target, "--copy"), "/psql ") and copy_pid(n0) == pid
     assert "Nothing was changed" in b.ctl("restore", "--to", "latest", "--copy", text="n\n", status=1) and copy_pid(n0) == pid
+
+    with subprocess.Popen(["bash", "-c", printed(said, "/psql ") + " -c 'DO $$BEGIN LOOP END LOOP; END$$'"], stderr=subprocess.DEVNULL) as busy:
+        backend, = wait_until(lambda: in_copy(n0, "SELECT pid FROM pg_stat_activity WHERE query LIKE 'DO%'"), BOUND, "the loop runs", 0.2)[0]
+        os.kill(pid, signal.SIGKILL)
+        try:
+            wait_until(lambda: not alive(backend), BOUND, "the orphan is killed")
+        finally:
+            if alive(backend):
+                os.kill(backend, signal.SIGKILL)
+    assert busy.returncode != 0
+    b.operator.finds("temporary_copy", n0, "is stopped in .*its server has exited", "--remove-copy")
+    assert "is running" in shell(b, printed(b.ctl("restore"), "--copy"))
+
+    pid = copy_pid(n0)
     assert "Removed the temporary copy on n0" in shell(b, printed(said, "--remove-copy"))
     assert aside(n0) == [] and not alive(pid)
     assert "No running member" in b.ctl("restore", "--remove-copy")
@@ -229,10 +243,6 @@ def test_the_copy_outlasts_what_happens_to_its_member(backups):
         n0.start()
         b.wait_rows([1, 2])
         wait_running(n0, [1])
-
-    os.kill(copy_pid(n0), signal.SIGKILL)
-    b.operator.finds("temporary_copy", n0, "is stopped in .*its server has exited", "--remove-copy")
-    b.ctl("restore", "--to", target, "--copy")
 
     later = b.insert(3)
     b.insert(4)

@@ -2,9 +2,9 @@
  */
 #include "worker/programs/backup/temporary_copy.h"
 
-#include <fcntl.h>
 #include <signal.h>
 #include <string.h>
+#include <sys/prctl.h>
 #include <unistd.h>
 
 #include "common/core/runfile.h"
@@ -350,7 +350,9 @@ void step_copy_serve(struct job *j)
 	}
 	scratch_lower_priority();
 	publish(COPY_STARTING);
-	signal(SIGTERM, on_term);
+	/* A busy backend outlives a postmaster that is killed, and would hold the step's lock. */
+	if (prctl(PR_SET_CHILD_SUBREAPER, 1) < 0 || signal(SIGTERM, on_term) == SIG_ERR)
+		fail("could not adopt child processes: %m");
 	struct path log = path_of("%s/postgres.log", copy.top.s);
 	struct child server = replay_start_recovered(j, copy.data.s, log.s);
 	while (!stop_requested && has_room(0, &why)) {

@@ -18,9 +18,9 @@ enum copy_step { COPY_STEP_NONE = 0, COPY_STEP_RESTORE, COPY_STEP_SERVE, COPY_ST
 static const struct {
 	const char *name, *job;
 } steps[] = {
-	[COPY_STEP_RESTORE] = { "copy-restore", "pgregent-backup copy-restore" },
-	[COPY_STEP_SERVE] = { "copy-serve", "pgregent-backup copy-serve" },
-	[COPY_STEP_REMOVE] = { "copy-remove", "pgregent-backup copy-remove" },
+	[COPY_STEP_RESTORE] = { COPY_JOB_RESTORE, "pgregent-backup " COPY_JOB_RESTORE },
+	[COPY_STEP_SERVE] = { COPY_JOB_SERVE, "pgregent-backup " COPY_JOB_SERVE },
+	[COPY_STEP_REMOVE] = { COPY_JOB_REMOVE, "pgregent-backup " COPY_JOB_REMOVE },
 };
 
 struct temporary_copy {
@@ -28,7 +28,7 @@ struct temporary_copy {
 	json_t *document; /* owned; NULL = there is no copy */
 	bool looked, known;
 	uint64_t job;
-	int64_t began_ms;
+	int64_t began_ms, not_before_ms;
 	/* While both are set, the running step is cancelled, and its result is ignored. */
 	enum copy_step running, next;
 };
@@ -67,6 +67,7 @@ static void run_next(struct temporary_copy *t, enum copy_step step)
 	if (t->running != COPY_STEP_NONE && t->next == COPY_STEP_NONE)
 		host_job_cancel(&t->srv->host, t->job);
 	t->next = step;
+	t->not_before_ms = 0;
 }
 
 /* ---- the end of a job ---- */
@@ -93,14 +94,20 @@ static void restore_ended(struct temporary_copy *t, json_t *document, const char
 		.duration_ms = clock_boot_ms() - t->began_ms);
 }
 
-/* A job that was killed has given no response, and has removed nothing. */
+/* A job that was killed or could not be started has given no response, and has removed nothing. */
 static void serve_ended(struct temporary_copy *t, const json_t *response, const char *error)
 {
 	json_t *document = json_object_get(response, COPY_DOCUMENT);
 	bool killed = step_outcome_of(response) == STEP_TRY_AGAIN;
+	if (killed && t->document == NULL) {
+		turn_note(t->srv->g, LOG_WARNING, "could not look for a temporary copy: %s", error);
+		t->next = COPY_STEP_SERVE;
+		t->not_before_ms = clock_boot_ms() + t->srv->g->set.ttl_ms;
+		return;
+	}
 	if (document != NULL)
 		take_document(t, json_incref(document));
-	if (document != NULL || (killed && t->document != NULL))
+	if (document != NULL || killed)
 		note_failure(t, COPY_STOPPED, error != NULL ? error : "its job got SIGTERM");
 	else if (error != NULL)
 		note_failure(t, COPY_FAILED, error);
@@ -193,7 +200,8 @@ void temporary_copy_follow(struct server *srv, bool agent_ends)
 		if (t->document != NULL)
 			set_state(t, COPY_STARTING, NULL);
 	}
-	if (!agent_ends && t->running == COPY_STEP_NONE && t->next != COPY_STEP_NONE)
+	if (!agent_ends && t->running == COPY_STEP_NONE && t->next != COPY_STEP_NONE &&
+		clock_boot_ms() >= t->not_before_ms)
 		start_next(t);
 }
 
