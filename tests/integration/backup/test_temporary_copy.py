@@ -121,9 +121,10 @@ def test_one_database(backups, newest):
     b = backups(n=1, section={"cipher_pass": "secret", **({"program": fetched("pgbackrest-newest", "usr/bin/pgbackrest")} if newest else {})})
     n0, = b.start().c.members
     odd = "it's a=b"
-    for name, rows in (("big", 35000), (odd, 3)):
+    for name, rows in (("big", 10000), (odd, 3)):
         n0.sql('CREATE DATABASE "%s"' % name)
         run_in(connect(n0, dbname=name), "CREATE TABLE t AS SELECT generate_series(1, %d) AS v, repeat('x', 1000)" % rows, "VACUUM FREEZE t")
+    wait_until(lambda: not glob.glob(n0.dir + "/data/pg_wal/archive_status/*.ready"), BOUND, "the archiver catches up", 0.2)
     b.back_up()
     run_in(connect(n0, dbname="big"), "UPDATE t SET v = 0 WHERE v < 100")
     n0.sql("CREATE DATABASE later")
@@ -137,13 +138,13 @@ def test_one_database(backups, newest):
 
     small = restores(odd, 3)
     used = sum(os.stat(f).st_blocks * 512 for f in glob.glob(n0.dir + "/data.restore/temporary/data/base/*/*"))
-    assert used < small + (20 << 20)
-    with pytest.raises(psycopg2.OperationalError, match="not currently accepting connections"):
+    assert used < small + (13 << 20)
+    with pytest.raises(psycopg2.OperationalError, match="does not exist"):
         in_copy(n0, "SELECT 1", "big")
     assert restores("later", 1) < small
     # The backup has its files under the earlier name.
     n0.sql("ALTER DATABASE big RENAME TO renamed")
-    assert restores("renamed", 35000) > small + (30 << 20)
+    assert restores("renamed", 10000) > small + (13 << 20)
     assert re.search('no database "typo" at the target, but these: .*later', b.ctl(
         "restore", "--to", "latest", "--copy", "--database", "typo", "--force", status=1))
     wait_until(lambda: aside(n0) == [], BOUND, "the failed copy is removed")

@@ -141,18 +141,16 @@ static PGconn *log_in(const char *database)
 	return inspect_log_in(copy.job, copy.repo.major, database);
 }
 
-/* pgBackRest restores the files of a database that is left out as zeros, which take no space. */
-static void close_left_out(PGconn *conn)
+/* pgBackRest restores the files of a database that is left out as zeros, which take no space.
+ * DROP DATABASE would refuse one that has a subscription, or is a template. */
+static void forget_left_out(PGconn *conn)
 {
 	const char *oid;
 	json_t *value;
 	json_object_foreach(copy.left_out.oids, oid, value)
 	{
-		PQclear(sql_rows(
-			conn, path_of("UPDATE pg_database SET datallowconn = false WHERE oid = %s "
-				      "RETURNING 1",
-				      oid)
-				      .s));
+		PQclear(sql_rows(conn,
+			path_of("DELETE FROM pg_database WHERE oid = %s RETURNING 1", oid).s));
 	}
 }
 
@@ -210,7 +208,7 @@ static void prepare_databases(const struct job *j)
 	}
 	describe(COPY_DATABASES, shown);
 	PQclear(names);
-	close_left_out(conn);
+	forget_left_out(conn);
 	roll_back_prepared(conn);
 	PQfinish(conn);
 }
