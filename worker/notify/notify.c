@@ -15,6 +15,7 @@
 #define RETRY_MAX_MS 60000
 /* A slow receiver may show each attempt, so these must be rare. */
 #define RETRY_UNKNOWN_MAX_MS (15 * 60000)
+#define DEPUTY_FAILURES	     2	  /* after these, another member tries once */
 #define SAVED_PEERS_BYTES    4096 /* events.json must fit into one message */
 
 static void drop_notice(struct notify *n)
@@ -28,6 +29,9 @@ static void drop_notice(struct notify *n)
 static void publish_told(struct notify *n)
 {
 	json_auto_t *told = n->section != NULL ? told_encode(&n->notices.told) : NULL;
+	if (n->role == SENDER_ITSELF && n->failures >= DEPUTY_FAILURES &&
+		!n->delivery.maybe_delivered)
+		json_object_set_new(told, "undelivered", json_true());
 	if (told == n->published || json_equal(told, n->published))
 		return;
 	json_decref(n->published);
@@ -83,6 +87,12 @@ static void on_delivery_end(struct delivery *d, const char *output)
 	n->next_attempt_ms = clock_boot_ms() + wait_ms;
 }
 
+/* Both times only grow, so their sum changes with each notification. */
+static int64_t told_version(const struct notify *n)
+{
+	return n->notices.told.leader.at_ms + n->notices.told.status.at_ms;
+}
+
 static void send_due(struct notify *n, const json_t *status, int64_t wall_ms)
 {
 	json_t *told = NULL, *notice = notices_next(&n->notices, status, wall_ms, &told);
@@ -92,6 +102,7 @@ static void send_due(struct notify *n, const json_t *status, int64_t wall_ms)
 		json_decref(n->notice_told);
 		n->notice = notice;
 		n->notice_told = told;
+		n->notice_follows = told_version(n);
 	}
 	if (n->notice == NULL)
 		return;
@@ -120,18 +131,19 @@ void notify_follow(struct notify *n, json_t *status)
 	int64_t now_ms = clock_boot_ms(), wall_ms = clock_wall_us() / 1000;
 	if (n->section == NULL)
 		return;
-	bool sends = sender_elect(n, status, now_ms);
+	n->role = sender_elect(n, status, now_ms);
 	assess_without_own_failure(status);
 	notices_observe(&n->notices, status, now_ms, wall_ms);
-	publish_told(n);
-	if (n->delivery.job != 0)
-		return;
-	if (!sends) {
+	bool tried = n->notice_follows == told_version(n);
+	/* The notification is another member's now, or another member has delivered it. */
+	if (n->delivery.job == 0 && (n->role != SENDER_ITSELF || (n->notice != NULL && !tried))) {
 		drop_notice(n);
 		n->next_attempt_ms = 0;
-	} else if (now_ms >= n->next_attempt_ms) {
-		send_due(n, status, wall_ms);
 	}
+	if (n->delivery.job == 0 && now_ms >= n->next_attempt_ms &&
+		(n->role == SENDER_ITSELF || (n->role == SENDER_DEPUTY && !tried)))
+		send_due(n, status, wall_ms);
+	publish_told(n);
 }
 
 bool notify_needs_status(const struct notify *n)
@@ -142,7 +154,7 @@ bool notify_needs_status(const struct notify *n)
 
 const char *notify_failure(const struct notify *n)
 {
-	return n->failures > 0 ? n->delivery.summary : NULL;
+	return n->role == SENDER_ITSELF && n->failures > 0 ? n->delivery.summary : NULL;
 }
 
 void notify_interrupt(struct notify *n)

@@ -25,6 +25,12 @@ struct notify_peer {
 	struct http_call *call;
 };
 
+enum sender_role {
+	SENDER_NONE,
+	SENDER_DEPUTY, /* the sender cannot deliver, which may be a fault of its node alone */
+	SENDER_ITSELF,
+};
+
 struct notify {
 	struct worker_base *g;
 	const struct store *store;
@@ -38,6 +44,8 @@ struct notify {
 
 	/* The notification that has not been delivered yet, and what it will have told. Owned. */
 	json_t *notice, *notice_told;
+	int64_t notice_follows; /* identifies what had been told when the last one was made */
+	enum sender_role role;
 	struct delivery delivery;
 	unsigned failures;
 	int64_t next_attempt_ms;
@@ -67,7 +75,7 @@ json_t *notify_describe(const struct notify *n, bool with_peers);
 void notify_restore(struct notify *n, const json_t *described);
 
 /* sender.c. Also takes over what the other members have told, and what they report. */
-bool sender_elect(struct notify *n, json_t *status, int64_t now_ms);
+enum sender_role sender_elect(struct notify *n, json_t *status, int64_t now_ms);
 json_t *sender_describe_peers(const struct notify *n);
 void sender_remember(struct notify *n, const char *name, const char *api_url);
 void sender_forget_all(struct notify *n);

@@ -69,12 +69,13 @@ static void make_room(struct notify *n)
 	}
 }
 
-/* Returns the sender according to the member keys. Patroni, earlier releases and members without
- * the section have no field "notify". */
-static const char *read_keys(struct notify *n, bool *out_listed)
+/* Returns this member's role according to the member keys. Patroni, earlier releases and members
+ * without the section have no field "notify". */
+static enum sender_role read_keys(struct notify *n, bool *out_listed)
 {
 	const struct cluster *c = n->store->c;
-	const char *sender = NULL;
+	const char *sender = NULL, *deputy = NULL;
+	bool undelivered = false;
 	make_room(n);
 	for (unsigned i = 0; i < c->member_count; i++) {
 		const struct member *m = &c->members[i];
@@ -85,10 +86,17 @@ static const char *read_keys(struct notify *n, bool *out_listed)
 		told_adopt(&n->notices.told, told);
 		sender_remember(n, m->name, m->api_url);
 		*out_listed |= str_eq(m->name, n->g->welcome.name);
-		if (sender == NULL || (!cluster_unlocked(c) && str_eq(m->name, c->leader)))
+		if (sender == NULL || (!cluster_unlocked(c) && str_eq(m->name, c->leader))) {
+			deputy = sender;
 			sender = m->name;
+			undelivered = json_is_true(json_object_get(told, "undelivered"));
+		} else if (deputy == NULL) {
+			deputy = m->name;
+		}
 	}
-	return sender;
+	if (str_eq(sender, n->g->welcome.name))
+		return SENDER_ITSELF;
+	return undelivered && str_eq(deputy, n->g->welcome.name) ? SENDER_DEPUTY : SENDER_NONE;
 }
 
 /* ---- without the DCS ---- */
@@ -148,17 +156,18 @@ static bool sends_from_outside(struct notify *n, json_t *status, int64_t now_ms)
 	return sends;
 }
 
-bool sender_elect(struct notify *n, json_t *status, int64_t now_ms)
+enum sender_role sender_elect(struct notify *n, json_t *status, int64_t now_ms)
 {
 	bool listed = false;
-	const char *by_keys = read_keys(n, &listed);
+	enum sender_role by_keys = read_keys(n, &listed);
 	n->in_dcs = listed && json_is_true(json_path(status, "dcs.reachable")) &&
 		    !store_refuses(n->store, now_ms);
 	if (n->in_dcs || n->outside_since_ms == 0)
 		n->outside_since_ms = n->in_dcs ? 0 : now_ms;
-	bool sends = n->in_dcs ? str_eq(by_keys, n->g->welcome.name)
-			       : sends_from_outside(n, status, now_ms);
+	bool sends = n->in_dcs ? by_keys == SENDER_ITSELF : sends_from_outside(n, status, now_ms);
 	if (!sends || n->sender_since_ms == 0)
 		n->sender_since_ms = sends ? now_ms : 0;
-	return sends && now_ms - n->sender_since_ms >= TAKEOVER_MS;
+	if (sends)
+		return now_ms - n->sender_since_ms >= TAKEOVER_MS ? SENDER_ITSELF : SENDER_NONE;
+	return n->in_dcs ? by_keys : SENDER_NONE;
 }

@@ -10,6 +10,7 @@
 
 #include "common/core/child.h"
 #include "common/core/clock.h"
+#include "common/core/log.h"
 #include "common/core/str.h"
 #include "common/ext/http.h"
 
@@ -87,6 +88,7 @@ static enum deliver_status post_to(const char *url, const char *json)
 		.resolve_first = true,
 		.once = true,
 		.reply_max = REPLY_BYTES };
+	log_set_level(LOG_CRITICAL); /* the resolver would log the host */
 	signal(SIGPIPE, SIG_IGN);
 	loop_init(&post.loop);
 	enum err_code rc = http_new(&http, &post.loop, &err);

@@ -127,6 +127,13 @@ def test_a_receiver_that_fails_raises_a_condition_and_delays_nothing(make):
         assert json.loads(op.ok("test-notify", "--format", "json"))["response"] == "said\n"
         with open(hook + ".json") as f:
             assert json.load(f)["event"] == "test"
+        # The leader cannot deliver, so the other member does.
+        webhook.mode = "refuses"
+        op.ok("pause")
+        wait_until(lambda: json.loads(c.store.get("members/n1"))["notify"]["status"]["level"] == 1, BOUND, "the leader learns that it was told")
+        with open(hook + ".json") as f:
+            assert json.load(f)["level"] == "warning"
+        op.gone("notification_fails")
         n0.put("hook.status", "7")
         assert b"could not send a test: the command exited with status 7\n  said" in op.run("test-notify").stdout
         n0.put("hook", "#!/bin/sh\nsleep 600\n")

@@ -8,7 +8,7 @@ import pytest
 from basics.util import PG_USER, program, wait_until
 from doubles.webhook import BOUND, SECRET, Webhook
 from members.released import BUILT, require_release
-from namespaces.machines import CONFIG, machines_on_bridge
+from namespaces.machines import CONFIG, machines_on_bridge, three_commands, wait_ok, wait_voters
 
 HOOK = "/var/lib/postgresql/hook"
 
@@ -65,3 +65,26 @@ def test_release_0_3_0_neither_shows_nor_loses_the_url(work):
         shown = node.ok(old + "/pgregent", "set", "--hostname", "db.example.org")
         assert "secret_url" in shown and SECRET not in shown + node.logged()
         assert node.registry()["settings"]["notify"] == {"secret_url": webhook.url}
+
+
+@pytest.mark.root
+def test_three_nodes_tell_each_loss_once(work):
+    with machines_on_bridge(work, 3) as machines, Webhook("10.78.0.254") as webhook:
+        leader = three_commands(machines)
+        wait_voters(leader, machines)
+        wait_ok(leader)
+        leader.ok("pgregent", "set", "--notify", webhook.url)
+        for m in machines:
+            wait_until(lambda: m.run("pgregentctl", "test-notify").returncode == 0, BOUND, m.name + " sends a test")
+            webhook.next(event="test", sender=m.name)
+        leader.power_off()
+        webhook.next(event="failover", previous_leader=leader.name)
+        warning = webhook.next(event="status", level="warning")
+        (successor,) = [m for m in machines if m.name == warning["leader"] == warning["sender"]]
+        successor.power_off()
+        (last,) = [m for m in machines if m not in (leader, successor)]
+        assert "embedded_etcd_unavailable" in webhook.next(event="status", level="critical", sender=last.name)["text"]
+        leader.reboot()
+        successor.reboot()
+        wait_until(lambda: webhook.got[-1]["event"] == "resolved", 2 * BOUND, lambda: webhook.got)
+        assert len({doc["id"] for doc in webhook.got}) == len(webhook.got)
