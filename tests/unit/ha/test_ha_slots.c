@@ -286,16 +286,19 @@ static void test_unnamed_logical_slots(void **state)
 	assert_false(slot_is_unnamed_logical(
 		&w->set, &(struct pg_slot){ .name = "x", .logical = true, .failover = true }));
 	/* A former primary keeps them while it may lead again. */
-	assert_false(slot_is_left_behind(&w->c, "a", &standby));
+	assert_false(slot_is_left_behind(&w->in, &standby));
 	w->c.leader_present = true;
 	FX_SET(w->c.leader, "b");
 	FX_SET(w->members[1].role, "replica");
 	FX_SET(w->members[1].state, "running");
-	assert_false(slot_is_left_behind(&w->c, "a", &standby));
+	assert_false(slot_is_left_behind(&w->in, &standby));
 	FX_SET(w->members[1].role, "primary");
-	assert_true(slot_is_left_behind(&w->c, "a", &standby));
-	assert_false(slot_is_left_behind(&w->c, "b", &standby));
-	assert_false(slot_is_left_behind(&w->c, "a", &(struct pg_sql){ .in_recovery = false }));
+	assert_true(slot_is_left_behind(&w->in, &standby));
+	assert_false(slot_is_left_behind(&w->in, &(struct pg_sql){ .in_recovery = false }));
+	w->in.me = "b";
+	assert_false(slot_is_left_behind(&w->in, &standby));
+	w->set.standby_cluster = true;
+	assert_true(slot_is_left_behind(&w->in, &standby));
 	free(w);
 }
 

@@ -265,11 +265,12 @@ bool slot_is_unnamed_logical(const struct settings *set, const struct pg_slot *s
 	       settings_permanent_peek(set, slot->name) == NULL && !slots_ignored(set, slot);
 }
 
-bool slot_is_left_behind(const struct cluster *c, const char *me, const struct pg_sql *sql)
+bool slot_is_left_behind(const struct slots_in *in, const struct pg_sql *sql)
 {
-	const struct member *leader = cluster_unlocked(c) ? NULL : cluster_leader_peek(c);
-	return sql->in_recovery && member_reports_leading(leader) && !str_eq(leader->name, me) &&
-	       str_eq(leader->state, "running");
+	const struct member *leader = cluster_unlocked(in->c) ? NULL : cluster_leader_peek(in->c);
+	bool another_leads = member_reports_leading(leader) && !str_eq(leader->name, in->me) &&
+			     str_eq(leader->state, "running");
+	return sql->in_recovery && (another_leads || in->set->standby_cluster);
 }
 
 static bool any_logical(const struct settings *set)

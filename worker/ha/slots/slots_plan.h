@@ -73,6 +73,7 @@ bool slots_name_on_primary(
 bool slots_force_feedback(const struct slots_in *in);
 /* A logical slot that no setting names, and that PostgreSQL does not copy to the standbys. */
 bool slot_is_unnamed_logical(const struct settings *set, const struct pg_slot *slot);
-/* Whether another member has become the primary. Nothing advances the unnamed logical slots of this
- * standby then, and they would retain WAL for ever. Until then this member may lead again. */
-bool slot_is_left_behind(const struct cluster *c, const char *me, const struct pg_sql *sql);
+/* Whether another member, or another cluster, has the primary. Nothing advances the unnamed logical
+ * slots of this standby then, and they would retain WAL for ever. Until then this member may lead
+ * again. */
+bool slot_is_left_behind(const struct slots_in *in, const struct pg_sql *sql);

@@ -245,9 +245,10 @@ static bool serves_table_sync(const struct pg_sql *f, const struct pg_slot *s)
 
 bool slots_keeps_unnamed(const struct server *srv, const struct pg_slot *s)
 {
+	struct slots_in in = slots_input(srv);
 	return srv->g->set.keep_logical_slots && !has_table_sync_name(s) &&
 	       slot_is_unnamed_logical(&srv->g->set, s) &&
-	       !slot_is_left_behind(srv->store->c, srv->g->welcome.name, &srv->probe.facts);
+	       !slot_is_left_behind(&in, &srv->probe.facts);
 }
 
 /* Returns false if the slot stays. */
