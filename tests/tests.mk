@@ -15,6 +15,16 @@ UNIT_BIN := $(call unit_bin,$(UNIT_SRC))
 $(foreach s,$(UNIT_SRC),$(eval $(call unit_bin,$(s)): $(call obj,$(s))))
 $(UNIT_BIN): $(ALL_A)
 	$(call link,$(filter %.o,$^),$(ALL_LIBS) -lcmocka)
+# pgregent-backup and pgregent-pgupgrade have functions of the same names as other programs. tests/unit/lib/step_rig.h has the wrappers.
+STEP_WRAPS := $(addprefix -Wl$(comma)--wrap=,rename renameat2 symlink unlink unlinkat rmdir fsync syncfs pgcontrol_read)
+define step_test
+$(B)/tests/unit/$(1): $(2) $(STEP_A)
+$(B)/tests/unit/$(1): private ALL_A := $(2) $(STEP_A) $(FILES_A) $(CONFIG_A) $(DCS_A) $(A_EXT)
+$(B)/tests/unit/$(1): private LDFLAGS += $$(STEP_WRAPS)
+endef
+$(eval $(call step_test,test_restore_copies,$(BACKUP_A)))
+$(eval $(call step_test,test_expiry,$(BACKUP_A)))
+$(eval $(call step_test,test_upgrade_dirs,$(PGUP_A)))
 
 # CITUS=1: the tests of Citus use the installed extension instead of its double.
 ifdef CITUS
