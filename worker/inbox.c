@@ -276,6 +276,22 @@ enum err_code inbox_open_citus(struct worker *w, struct err *err)
 	return citus_start(&w->server.citus, &setup, err);
 }
 
+static void open_publish(struct worker *w)
+{
+	w->publish = (struct publish){ .g = &w->g,
+		.store = &w->store,
+		.server = &w->server,
+		.requests = &w->requests,
+		.conditions = &w->explain.conditions,
+		.told = &w->notify.published,
+		.verdict = &w->explain.verdict.summary,
+		.vip_offer = &w->vip.lease.offer,
+		.has_commit_module = &w->explain.vitals.has_commit_module,
+		.etcd_nodes = &w->etcd_nodes,
+		.fast_failover = &w->fast_failover,
+		.view = &w->view };
+}
+
 static void open_notify(struct worker *w)
 {
 	w->notify.g = &w->g;
@@ -284,8 +300,6 @@ static void open_notify(struct worker *w)
 	w->notify.respond = on_json_response;
 	w->notify.arg = w;
 	w->explain.notify = &w->notify;
-	w->publish.told = &w->notify.published;
-	w->publish.verdict = &w->explain.verdict.summary;
 }
 
 void inbox_open(struct worker *w)
@@ -340,15 +354,6 @@ void inbox_open(struct worker *w)
 	w->etcd_nodes.store = &w->store;
 	w->etcd_nodes.changed = explain_checked;
 	w->etcd_nodes.arg = &w->explain;
-	w->publish = (struct publish){ .g = &w->g,
-		.store = &w->store,
-		.server = &w->server,
-		.requests = &w->requests,
-		.conditions = &w->explain.conditions,
-		.vip_offer = &w->vip.lease.offer,
-		.has_commit_module = &w->explain.vitals.has_commit_module,
-		.etcd_nodes = &w->etcd_nodes,
-		.fast_failover = &w->fast_failover,
-		.view = &w->view };
+	open_publish(w);
 	open_notify(w);
 }
