@@ -9,13 +9,13 @@ demo=(postgresql pgbouncer etcd-server openssl curl procps util-linux)
 case ${1:-} in
 --build) packages=("${build[@]}") ;;
 --demo) packages=("${build[@]}" "${demo[@]}") ;;
---web) packages=(chromium chromium-driver python3-selenium python3-jsonschema fonts-dejavu-core locales postgresql-15-cron postgresql-15-wal2json) ;;
+--web) packages=(chromium chromium-driver python3-selenium python3-jsonschema fonts-dejavu-core prometheus locales postgresql-15-cron postgresql-15-wal2json) ;;
 "")
 	packages=("${build[@]}" "${demo[@]}" libcmocka-dev libfuse3-dev postgresql-contrib pgbackrest
 		etcd-client python3 python3-pytest python3-pytest-xdist python3-psycopg2
 		python3-yaml python3-urllib3 python3-dateutil python3-prettytable python3-click python3-psutil python3-dnspython python3-etcd
 		libcap2-bin clang-format cppcheck shellcheck python3-flake8 groff-base iproute2 nftables ca-certificates
-		e2fsprogs xfsprogs)
+		e2fsprogs xfsprogs systemd)
 	;;
 *) packages=("$@") ;;
 esac

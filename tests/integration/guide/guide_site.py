@@ -1,0 +1,185 @@
+"""The machines that the guide assumes, and the real equivalent of each step that cannot be taken here as it is written."""
+import contextlib
+import glob
+import http.server
+import json
+import os
+import pathlib
+import re
+import shutil
+import ssl
+import threading
+from collections.abc import Iterator
+
+from basics.pki import openssl
+from basics.util import BUILD, ROOT, give_to_pg_user, program, wait_until
+from features.backup_rig import fetched
+from namespaces.booted import NETWORK, OWN_ADDRESS, BootedMachine, booted_machines
+
+MACHINES = {"node1": 11, "node2": 12, "node3": 13, "app": 50, "other": 60}
+CHAT = "chat.example.org"
+ALIASES = {"db.example.org": NETWORK + ".10", CHAT: OWN_ADDRESS}
+POSTGRESQL = "/usr/lib/postgresql/15"
+# Debian starts these with their packages.
+SERVICES = {"etcd-server": "etcd", "pgbouncer": "pgbouncer", "prometheus": "prometheus"}
+WRITER = r"""echo 'SELECT txid_current() \watch 0.5' | psql "$DATABASE_URL" -At -v ON_ERROR_STOP=1 >>writer.log 2>&1"""
+
+
+class Chat(http.server.BaseHTTPRequestHandler):
+    """An incoming webhook, which shows the field `text` without its marks for code, as Slack and Mattermost do."""
+
+    def do_POST(self) -> None:
+        text = json.loads(self.rfile.read(int(self.headers["Content-Length"])))["text"]
+        self.server.messages.append(text.replace("\n```", "").replace("`", ""))
+        self.send_response(200)
+        self.send_header("Content-Length", "0")
+        self.end_headers()
+
+    def log_message(self, *_: object) -> None:
+        pass
+
+
+@contextlib.contextmanager
+def chat_server(work: str, machines: list[BootedMachine]) -> Iterator[list[str]]:
+    key, certificate = work + "/chat.key", work + "/chat.crt"
+    openssl("req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes", "-days", "2", "-subj", "/CN=" + CHAT,
+            "-addext", "subjectAltName=DNS:" + CHAT, "-keyout", key, "-out", certificate)
+    for machine in machines:
+        machine.write("/etc/ssl/certs/ca-certificates.crt", pathlib.Path(certificate).read_text())
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(certificate, key)
+    with http.server.ThreadingHTTPServer((OWN_ADDRESS, 443), Chat, bind_and_activate=False) as server:
+        # HTTPServer's own bind would look up a name for the address.
+        server.socket.bind(server.server_address)
+        server.server_activate()
+        server.socket, server.messages = context.wrap_socket(server.socket, server_side=True, do_handshake_on_connect=False), []
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        try:
+            yield server.messages
+        finally:
+            server.shutdown()
+
+
+class Site:
+    """With `outdated`, the package postgresql is an old minor version at first, so that there is something to update."""
+
+    def __init__(self, machines: dict[str, BootedMachine], messages: list[str], outdated: bool):
+        self.machines, self.messages, self.outdated = machines, messages, outdated
+        self.nodes = [machine for name, machine in machines.items() if name.startswith("node")]
+        # Each command has a shell of its own, which repeats the earlier commands `export` of its machine.
+        self.exports = {name: "" for name in machines}
+
+    def equivalent(self, machine: BootedMachine, command: str) -> str:
+        """Returns the command that is typed instead, or nothing if the equivalent is done."""
+        words = command.split()
+        if words[:2] == ["apt-get", "install"]:
+            for package in words[2:]:
+                self.install(machine, package)
+        elif command == "apt-get upgrade":
+            # Only PostgreSQL has a newer version: that of this machine.
+            shutil.copytree(POSTGRESQL, machine.vacated(POSTGRESQL), symlinks=True, ignore=shutil.ignore_patterns("bitcode"))
+        elif command == "reboot":
+            # systemd shuts the machine down, but no firmware starts it again.
+            machine.ok("systemctl", "--no-block", "start", "reboot.target")
+            machine.boot_after_shutdown()
+        elif found := re.fullmatch(r"scp '?(\w+):([^ ']+)'? (\S+)", command):
+            # The machines run no SSH server.
+            source = self.machines[found[1]]
+            for name in source.ok("sh", "-c", "ls -d " + found[2]).split():
+                machine.write(os.path.join("/root", found[3], os.path.basename(name)), source.ok("cat", name))
+        elif words[:2] in (["pgregent", "init"], ["pgregent", "join"]):
+            # The nodes share this machine's memory.
+            return command + " --memory 1GB"
+        else:
+            assert words[0] not in ("apt", "apt-get", "scp", "ssh"), f"there is no equivalent of {command}"
+            return command
+        return ""
+
+    def install(self, machine: BootedMachine, package: str) -> None:
+        """The machines reach no mirror. They have this machine's packages, the programs that are tested, and what make has unpacked."""
+        if package == "./pgregent_*.deb":
+            for name in ("pgregent", "pgregentctl"):
+                shutil.copy(program(name), machine.vacated("/usr/bin/" + name))
+            for path in glob.glob(BUILD + "/pgregent-*"):
+                shutil.copy(path, machine.vacated("/usr/lib/pgregent/" + os.path.basename(path)))
+            unit = pathlib.Path(ROOT, "conf/packaging/pgregent.service").read_text()
+            machine.write("/usr/lib/systemd/system/pgregent.service", unit.replace("/usr/local/bin", "/usr/bin"))
+            machine.ok("systemctl", "daemon-reload")
+        elif package == "postgresql-18":
+            machine.link("/usr/lib/postgresql/18", os.path.realpath(fetched("pg18", "usr/lib/postgresql/18")))
+        elif package == "pgbackrest" and machine.path("/usr/lib/postgresql/18").is_symlink():
+            # The repository that has PostgreSQL 18 also has a pgBackRest for it.
+            machine.link("/usr/bin/pgbackrest", os.path.realpath(fetched("pgbackrest-newest", "usr/bin/pgbackrest")))
+        elif package == "postgresql" and self.outdated:
+            machine.link(POSTGRESQL, os.path.realpath(fetched("pg15.8", "env")))
+        else:
+            status = machine.run("dpkg-query", "--show", "--showformat=${Status}", package).stdout
+            assert status == "install ok installed", f"the guide needs the package {package}: add it to tests/deps-install.sh"
+            if package in SERVICES:
+                machine.ok("systemctl", "enable", "--now", SERVICES[package])
+
+    def outside(self, what: str) -> list[str]:
+        """Makes happen what a note `meanwhile` says, or returns what a note `seen` names."""
+        if what == "the lease is lengthened":
+            self.lengthen_lease()
+        elif what == "node1 loses power":
+            self.lose_first_node()
+        elif what == "node1 gets power again":
+            self.machines["node1"].power_on()
+        elif what == "the application keeps writing":
+            self.start_writer()
+        elif what == "the application has got no error":
+            self.stop_writer()
+        elif what == "the chat is read":
+            self.messages.clear()
+        else:
+            assert what == "the chat", f"there is no equivalent of '{what}'"
+            return "\n\n".join(self.messages).splitlines()
+        return []
+
+    def lengthen_lease(self) -> None:
+        """With the 8 s of init, other tests on the same processors can cause a failover. No output of the guide shows the value."""
+        edit = ("pgregentctl", "edit-config", "--force", "-s", "ttl=30", "-s", "retry_timeout=10")
+        wait_until(lambda: self.nodes[0].run(*edit).returncode == 0, 120, lambda: self.nodes[0].run(*edit).stderr, every=1)
+
+    def start_writer(self) -> None:
+        """One connection, which commits twice a second. psql exits at the first error."""
+        app = self.machines["app"]
+        app.write("/root/writer.log", "")
+        app.write("/root/writer.sh", self.exports["app"] + WRITER)
+        app.ok("systemd-run", "--unit=writer", "--working-directory=/root", "bash", "writer.sh")
+        self.wait_commit()
+
+    def wait_commit(self) -> None:
+        app = self.machines["app"]
+        before = len(app.path("/root/writer.log").read_text())
+
+        def has_committed() -> bool:
+            log = app.path("/root/writer.log").read_text()
+            assert app.run("systemctl", "is-active", "writer").returncode == 0 and not log.strip("0123456789\n"), log[-1000:]
+            return len(log) > before
+        wait_until(has_committed, 120, "the application commits", every=0.5)
+
+    def stop_writer(self) -> None:
+        self.wait_commit()
+        self.machines["app"].ok("systemctl", "stop", "writer")
+
+    def lose_first_node(self) -> None:
+        """The pages name node2 as the next leader, so node3 misses the last commit."""
+        first = self.machines["node1"]
+        first.ok("ip", "route", "add", "blackhole", self.machines["node3"].address)
+        first.ok("runuser", "-u", "postgres", "--", "psql", "-h", "/run/postgresql", "-c", "SELECT pg_logical_emit_message(true, 'guide', '')")
+        first.power_off()
+
+
+@contextlib.contextmanager
+def site(work: str, outdated: bool) -> Iterator[Site]:
+    os.mkdir(work + "/backups")
+    give_to_pg_user(work + "/backups")
+    shared = {"/mnt/backups": work + "/backups"}
+    if outdated:
+        # The unpacked programs have their own paths built in.
+        unpacked = os.path.realpath(ROOT + "/build/debs")
+        shared[unpacked] = unpacked
+    with booted_machines(work, MACHINES, shared, ALIASES) as machines, chat_server(work, list(machines.values())) as messages:
+        yield Site(machines, messages, outdated)
