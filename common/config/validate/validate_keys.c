@@ -84,7 +84,8 @@ static json_t *fit(struct validate *v, const char *path, const struct schema_row
 	/* dynamic_bool() takes the default for a word that it does not know. */
 	bool defaults = stored(path) && row->type == SCHEMA_BOOL && json_is_string(value) &&
 			(!str_starts(path, VALIDATE_DYNAMIC ".postgresql.") ||
-				str_ends(path, ".use_slots"));
+				str_ends(path, ".use_pg_rewind") ||
+				(row->field.in == SCHEMA_IN_SETTINGS && !row->deletes));
 	if (how == FIT_BAD && (row->extra || !v->whole))
 		misfit(v, path, row, value, defaults ? NULL : better, &allowed);
 	if (!v->fit || stored(path) || how == FIT_OK || (how == FIT_BETTER && published(path))) {
