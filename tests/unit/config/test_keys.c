@@ -178,6 +178,8 @@ static void test_dynamic(void **state)
 		{ "{maximum_lag_on_failover: 10MB}",
 			"maximum_lag_on_failover 10MB: a whole number without a unit is allowed; "
 			"it has no effect\n" },
+		{ "{postgresql: {use_pg_rewind: maybe}}", "postgresql.use_pg_rewind maybe: true or "
+							  "false is allowed; it has no effect\n" },
 		{ "{owner: me, pause: true, slots: {a: null}, synchronous_mode: quorum}", "" },
 	};
 	AUTO(buf) out = BUF_INIT(65536);
