@@ -1,6 +1,6 @@
 /* The ordered table of HA rules, and ha_step(), which runs it. docs/reference/rules.md describes
- * each rule, and docs/reference/design.md each subfolder. Nothing in worker/ha does I/O or reads a
- * clock. */
+ * each rule, and the header of each subfolder its subject. Nothing in worker/ha does I/O or reads
+ * a clock. */
 #include "worker/ha/bootstrap/bootstrap.h"
 #include "worker/ha/cluster_ops/driver.h"
 #include "worker/ha/cycle_end.h"
