@@ -1,5 +1,5 @@
 /* The obstacles that keep a member from leading, even if no other member is a better candidate.
- * docs/reference/leader-race.md lists them. lead_obstacles() is called for the leader race, a
+ * docs/reference/leader-race.md explains them. lead_obstacles() is called for the leader race, a
  * switchover, a step-down, `pgregentctl status` and `pgregentctl why`. Each caller fills struct
  * candidate from its own data, and may ignore some obstacles. */
 #pragma once

@@ -10,7 +10,7 @@ FRONT_PAGE = "index.md"
 CONTENTS = "contents.md"
 # These follow the first paragraph of the front page.
 ENTRANCES = f"""
-[Set up a cluster](reference/init.md){{.md-button .md-button--primary}}
+[Set up a cluster](guide/create.md){{.md-button .md-button--primary}}
 [Migrate from Patroni](by-hand/migrate.md){{.md-button}}
 [All pages]({CONTENTS}){{.md-button}}
 
