@@ -17,6 +17,7 @@ function showHealth({health, settings, members, leader}) {
     answer('Survives the loss of the leader', health.failover),
     answer('A failover could lose', health.data_loss),
     answer('Nodes that may fail', health.may_fail),
+    health.reboot && answer('A node may be rebooted', health.reboot),
     health.other_site && answer('Other site', health.other_site));
   show($('cluster-actions'),
     settings.pause ? button('resume', 'Resume…') : button('pause', 'Pause…'),

@@ -1,6 +1,6 @@
 /* Which data directory a major upgrade from 15 to 17 puts in place, and what it removes. */
 #include "tests/unit/lib/step_rig.h"
-#include "worker/programs/pg_upgrade/upgrade.h"
+#include "worker/programs/pg_upgrade/new_cluster.c"
 
 #define SEGMENT "000000010000000000000003"
 #define OTHERS	"wal/notes=mine ts/PG_14_9/1=other "
@@ -62,6 +62,19 @@ static void test_nothing_is_removed_without_a_usable_data_directory(void **state
 	assert_refused(step_discard, NEW("data") "work/PG_VERSION=15", "which is a data directory");
 }
 
+static void test_a_failed_check_quotes_the_new_server(void **state)
+{
+	AUTO(buf) output = BUF_INIT(OUTPUT_MAX), why = BUF_INIT(OUTPUT_MAX);
+	struct path log = path_of("%s/server.log", base);
+	(void)state;
+	files_write(log.s,
+		"command: \"pg_ctl\" -o \"-b\" start >> \"log\" 2>&1\nFATAL:  lock file exists\n"
+		"command: \"pg_ctl\" -o \"-b\" start >> \"log\" 2>&1\nFATAL:  out of memory\n");
+	buf_addf(&output, "Consult the last few lines of \"%s\"", log.s);
+	explain_failure(&output, job.other.s, &why);
+	assert_true(str_starts(buf_str(&why), "FATAL:  out of memory"));
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -70,6 +83,7 @@ int main(void)
 		cmocka_unit_test(test_the_old_hard_links_go_only_after_the_exchange),
 		cmocka_unit_test(test_only_the_unused_version_is_removed),
 		cmocka_unit_test(test_nothing_is_removed_without_a_usable_data_directory),
+		cmocka_unit_test(test_a_failed_check_quotes_the_new_server),
 	};
 	job.u = (struct pg_upgrade){ .from = 15, .to = 17, .new_system_id = "17" };
 	return cmocka_run_group_tests(tests, rig_begin, rig_end);

@@ -178,6 +178,18 @@ static void add_report(const char *path, const char *name, const struct stat *st
 		buf_addf(arg, "%s ", buf_str(&text));
 }
 
+/* Both servers write to one log, and a check begins with a start of the running old server, which
+ * is meant to fail. So only what follows the last start counts. */
+static void keep_last_start(struct buf *log)
+{
+	static const char start[] = "\" start >> ";
+	const char *last = NULL;
+	for (const char *at = buf_str(log); (at = strstr(at, start)) != NULL; at++)
+		last = at;
+	if (last != NULL)
+		buf_consume(log, (size_t)(last - buf_str(log)) + strcspn(last, "\n"));
+}
+
 /* pg_upgrade names the cause in files, which are removed with the new directory. */
 static void explain_failure(const struct buf *output, const char *dir, struct buf *why)
 {
@@ -187,6 +199,7 @@ static void explain_failure(const struct buf *output, const char *dir, struct bu
 	if (at != NULL) {
 		at += strlen(consult);
 		files_read_end(path_of("%.*s", (int)strcspn(at, "\""), at).s, &log);
+		keep_last_start(&log);
 		buf_addf(why, "%.*s ", DETAIL_MAX, output_cause(&log));
 	}
 	if (files_exist(path_of("%s/pg_upgrade_output.d", dir).s))
