@@ -68,6 +68,7 @@ static const struct {
 		"server with the data of that time starts on this node." },
 	{ "reinit",
 		"Deletes the member's data directory and clones it again from another member.\n"
+		"--force also cancels an operation that is running on that member.\n"
 		"--from-remote builds a whole standby cluster again, after a restore or a major\n"
 		"upgrade of its remote primary." },
 	{ "health",
