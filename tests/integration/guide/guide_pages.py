@@ -19,7 +19,7 @@ KINDS = {
     "backup": r"\b\d{8}-\d{6}F(?:_\d{8}-\d{6}[DI])?",
     "lsn": r"\b[0-9A-F]{1,8}/[0-9A-F]{6,8}\b|\b[0-9A-F]{24}\b",
     "system identifier": r"\b\d{19}\b",
-    "size": r"\b\d+(?:\.\d+)? (?:bytes|[kMGT]?B)\b",
+    "size": r"\b\d+(?:\.\d+)? ?(?:bytes|[kMGT]?B)\b",
     "duration": r"\b\d+(?:\.\d+)? (?:ms|s|min)\b",
     "share": r"\b\d+%",
     "line numbers": r"@@ [-+, \d]+ @@",
