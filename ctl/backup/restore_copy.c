@@ -121,7 +121,7 @@ static void print_commands(const struct follower *f, const json_t *member, const
 	printf("\nConnect to it on %s, as root or as the agent's user:\n  %s\n",
 		member_str(member, "name"), buf_str(&psql));
 	printf("Copy a dropped table back into the cluster, with its name in place of TABLE:\n"
-	       "  %s -t TABLE | %s -- -q -1 -v ON_ERROR_STOP=1\n",
+	       "  %s -t TABLE | %s -- -q -1 -v ON_ERROR_STOP=1 -o /dev/null\n",
 		buf_str(&dump), buf_str(&load));
 	printf("If the table still exists, run CREATE TABLE old_rows AS TABLE name in the copy, "
 	       "and "
