@@ -77,6 +77,8 @@ def test_locale_statistics_and_log(work):
         assert re.search(r"app@postgres monthly report LOG:  duration: .* SELECT pg_sleep\(3\)", first.logged())
         counted = first.sql("SELECT query FROM pg_stat_statements WHERE calls > 1 OR total_exec_time > 1000 ORDER BY total_exec_time DESC")
         assert counted == "SELECT pg_sleep($1)", "the agents' queries are not counted"
+        first.sql("CREATE ROLE reader PASSWORD 'not-to-be-kept'")
+        assert "not-to-be-kept" not in first.sql("SELECT query FROM pg_stat_statements")
 
         # This is the configuration of an earlier release, with pg_cron.
         assert findings(first) == {}

@@ -207,6 +207,8 @@ static void write_new_parameters(const struct setup *s, struct buf *out)
 		"with user, database and application");
 	if (software_has_library(s, STATISTICS_LIBRARY))
 		line(out, "        shared_preload_libraries:", STATISTICS_LIBRARY, NULL);
+	line(out, "        pg_stat_statements.track_utility: off", NULL,
+		"it would keep the passwords in CREATE ROLE");
 	line(out, "        wal_level: logical", NULL, "for subscriptions and CDC tools");
 	line(out, "        cron.use_background_workers: on", NULL,
 		"pg_cron has no certificate to log in with");
