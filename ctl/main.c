@@ -390,6 +390,19 @@ static unsigned set_usage(const struct ctl *c, const struct command *cmd)
 	return cmd->min_words - relaxed;
 }
 
+/* An empty variable in "restart --force $NODE" must not restart the leader and all others. */
+static void refuse_restart_without_choice(const struct args *a)
+{
+	static const char *const choices[] = { "rolling", "pending", "pg-version", "role", "any" };
+	for (unsigned i = 0; i < ARRAY_LEN(choices); i++) {
+		if (args_has(a, choices[i]))
+			return;
+	}
+	if (a->word_count == 0 && args_has(a, "force"))
+		fail_usage("With --force, name the members to restart, or the cluster for all of "
+			   "them. --rolling restarts them without an outage.");
+}
+
 static void run(struct ctl *c, const struct command *cmd, int argc, char **argv)
 {
 	static struct args a;
@@ -412,6 +425,8 @@ static void run(struct ctl *c, const struct command *cmd, int argc, char **argv)
 							     : "{restart|switchover}");
 	if (a.word_count > cmd->max_words)
 		fail_usage("Got unexpected extra argument (%s)", a.words[cmd->max_words]);
+	if (cmd->run == cmd_restart)
+		refuse_restart_without_choice(&a);
 	take_group(c, &a);
 	if (cmd->run == cmd_why) { /* A rule is explained without a cluster or a configuration. */
 		cmd->run(c, &a);

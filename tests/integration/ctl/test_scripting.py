@@ -46,7 +46,8 @@ def test_a_repeated_command_succeeds(it):  # noqa: F811
 
 
 @pytest.mark.parametrize("words, method, path, members", [
-    ("restart", "POST", "/restart", ["n0", "n1", "n2"]), ("restart n1", "POST", "/restart", ["n1"]),
+    ("restart --role replica", "POST", "/restart", ["n1", "n2"]), ("restart it", "POST", "/restart", ["n0", "n1", "n2"]),
+    ("restart n1", "POST", "/restart", ["n1"]),
     ("reload n2 n1", "POST", "/reload", ["n1", "n2"]), ("reinit n2", "POST", "/reinitialize", ["n2"]),
     ("flush restart", "DELETE", "/restart", ["n1"]), ("flush n2 restart", "DELETE", "/restart", [])])
 def test_the_name_of_the_only_cluster_is_optional(it, words, method, path, members):  # noqa: F811
@@ -60,10 +61,12 @@ def test_a_name_that_is_unknown_or_ambiguous_changes_nothing(it):  # noqa: F811
     assert (code, err) == (1, "Error: ti is neither a cluster on this host nor a member of cluster it\n")
     assert it.run("restart", "--force", name="patronictl")[0] == 2 and it.run("restart", "n1", "--force", name="patronictl")[0] == 1
     assert it.run("flush")[0] == 2
+    code, _, err = it.run("restart", "--force")
+    assert code == 2 and "name the members to restart, or the cluster" in err
     os.mkdir(it.base + "/n1.other")
     with socket.socket(socket.AF_UNIX) as second:
         second.bind(it.base + "/n1.other/api.sock")
-        assert "Several agents" in it.run("restart", "--force")[2]
+        assert "Several agents" in it.run("restart", "--pending", "--force")[2]
         assert "/n1.other/api.sock" in it.run("restart", "n1", "--force")[2] and it.run("restart", "n2", "--force")[0] == 1
     assert not it.asked("POST", "/restart")
 

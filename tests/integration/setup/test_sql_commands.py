@@ -110,8 +110,8 @@ def test_psql_query_and_create_app(work):
         token = machines[0].init_cluster("--pooler")
         wait_cluster(machines[:1], bound=180)
         machines[0].ok(*PATIENT, "-p", "log_statement=all", "-p", "log_min_duration_statement=0",
-                       "-p", "shared_preload_libraries=pg_stat_statements")
-        wait_until(lambda: machines[0].run("pgregentctl", "restart", "--force") and "pg_stat_statements" in
+                       "-p", "shared_preload_libraries=pg_stat_statements", "-p", "pg_stat_statements.track_utility=on")
+        wait_until(lambda: machines[0].run("pgregentctl", "restart", "node1", "--force") and "pg_stat_statements" in
                    machines[0].sql("SHOW shared_preload_libraries"), 180, "pg_stat_statements is loaded", every=1)
         machines[1].join(token)
         wait_until(lambda: machines[0].members().get("node2", ("", ""))[1] == "streaming", 180, machines[1].logged, every=1)
