@@ -18,6 +18,7 @@
 #include "ctl/operations.h"
 
 #define MEMBER_KEYS_MS 40000
+#define SWITCH_TRIES   3
 #define PREPARED       RESTORE_FIELD_PREPARED "." /* the start of a JSON path */
 #define UNLOGGED_NOTE  "All unlogged tables will be empty.\n"
 
@@ -52,12 +53,9 @@ static int64_t request(struct run *r, const json_t *member, const json_t *body)
 	return json_path_int(doc, RESTORE_FIELD_RESTORE "." RESTORE_FIELD_ID);
 }
 
-static void change(struct run *r, const char *action, int64_t id)
+static json_t *body_of(const char *action, int64_t id)
 {
-	json_auto_t *body =
-		json_pack("{s:s,s:I}", "action", action, RESTORE_FIELD_ID, (json_int_t)id);
-	follow_read(&r->f);
-	request(r, NULL, body);
+	return json_pack("{s:s,s:I}", "action", action, RESTORE_FIELD_ID, (json_int_t)id);
 }
 
 /* ---- reporting ---- */
@@ -147,8 +145,16 @@ static bool has_reached(const struct run *r, enum restore_phase phase)
 	return serving > 0 && serving + count_parts(r, RESTORE_PART_CLONING, false) == all;
 }
 
+/* A new worker prepares the copy again, while the member key of the last one still says "ready".
+ * Until it has finished, it cannot tell whether the target was reached. */
+static bool lead_prepares_again(struct run *r)
+{
+	json_auto_t *own = follow_show_on(&r->f, member_find(&r->v, r->r.member));
+	return json_is_null(json_object_get(own, RESTORE_FIELD_PREPARED));
+}
+
 struct goal {
-	const struct run *r;
+	struct run *r;
 	int64_t id;
 	enum restore_phase phase;
 };
@@ -157,7 +163,7 @@ struct goal {
 static enum follow_step judge(void *arg, int64_t unchanged_ms)
 {
 	const struct goal *goal = arg;
-	const struct run *r = goal->r;
+	struct run *r = goal->r;
 	(void)unchanged_ms;
 	if (r->r.id > goal->id)
 		fail("Another restore was started meanwhile");
@@ -166,7 +172,8 @@ static enum follow_step judge(void *arg, int64_t unchanged_ms)
 	if (r->r.phase == RESTORE_ABORTED && goal->phase != RESTORE_ABORTED)
 		fail("The restore was aborted, and the cluster keeps its data: %s", r->r.reason);
 	if (has_reached(r, goal->phase))
-		return FOLLOW_DONE;
+		return r->r.phase == RESTORE_PREPARING && lead_prepares_again(r) ? FOLLOW_WAITS
+										 : FOLLOW_DONE;
 	return r->r.phase == RESTORE_SWITCHING || count_parts(r, RESTORE_PART_RESTORING, false) > 0
 		       ? FOLLOW_WORKS
 		       : FOLLOW_WAITS;
@@ -180,15 +187,33 @@ static bool wait_for(struct run *r, int64_t id, enum restore_phase phase)
 
 static void cancel(struct run *r, int64_t id)
 {
+	json_auto_t *body = body_of("cancel", id);
 	interrupt_clear();
-	change(r, "cancel", id);
+	follow_read(&r->f);
+	request(r, NULL, body);
 	wait_for(r, id, RESTORE_ABORTED);
+}
+
+/* A member whose worker has restarted since the question is not ready, and the switch is refused
+ * until it has prepared again. */
+static void request_switch(struct run *r, int64_t id)
+{
+	json_auto_t *body = body_of("switch", id);
+	for (unsigned tries = 1; wait_for(r, id, RESTORE_PREPARING); tries++) {
+		if (r->r.phase != RESTORE_PREPARING)
+			return;
+		const json_t *member = json_array_get(members(r), r->f.asked);
+		json_auto_t *response = follow_post(&r->f, member, body, FOLLOW_REQUEST_MS);
+		if (response != NULL)
+			return;
+		if (tries == SWITCH_TRIES)
+			fail("%s: %s", member_str(member, "name"), buf_str(&r->f.why));
+	}
 }
 
 static void switch_over(struct run *r, int64_t id)
 {
-	if (r->r.phase == RESTORE_PREPARING)
-		change(r, "switch", id);
+	request_switch(r, id);
 	printf("Stopping the primary, and switching to the %s.\n",
 		str_eq(r->r.target, RESTORE_UNDO) ? "data that was set aside" : "restored data");
 	wait_for(r, id, RESTORE_RESTORED);
@@ -432,7 +457,6 @@ static void resume_undo(struct run *r)
 		cancel(r, id);
 		fail("Nothing was changed");
 	}
-	wait_for(r, id, RESTORE_PREPARING);
 	switch_over(r, id);
 }
 
@@ -460,9 +484,7 @@ static void undo(struct run *r)
 	if (!agrees_to_undo(r, member_str(member, "name")))
 		fail("Nothing was changed");
 	json_object_set_new(body, "action", json_string("start"));
-	int64_t id = request(r, member, body);
-	wait_for(r, id, RESTORE_PREPARING);
-	switch_over(r, id);
+	switch_over(r, request(r, member, body));
 }
 
 /* A major upgrade is refused until the member keys no longer list old data. */
