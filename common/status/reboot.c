@@ -70,6 +70,8 @@ static const char *cluster_obstacle(const struct assessment *a, const json_t *he
 		return "the embedded etcd could lose its majority";
 	if (json_path_int(health, "may_fail.nodes") == 0)
 		return "commits could wait for a synchronous standby";
+	if (condition_with(a->leader, 0, CONDITION_SLOT_NOT_PERMANENT) != NULL)
+		return "a reboot of the leader would lose a logical slot; see slot_not_permanent";
 	return NULL;
 }
 

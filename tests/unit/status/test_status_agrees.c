@@ -353,12 +353,29 @@ static void test_the_next_reboot_waits_for_every_role(void **state)
 	}
 }
 
+static void test_no_reboot_while_a_slot_is_only_on_the_leader(void **state)
+{
+	struct plan p = { .count = 3,
+		.voters = 2,
+		.has_leader = true,
+		.embedded = true,
+		.set = { .sync_mode = SYNC_QUORUM } };
+	json_auto_t *status = build(&p);
+	json_auto_t *slot = json_pack("[o]", stored_condition(CONDITION_SLOT_NOT_PERMANENT));
+	(void)state;
+	report(&p, status, 0, slot);
+	status_assess(status);
+	assert_true(json_is_false(json_path(status, "health.reboot.ok")));
+	assert_non_null(strstr(json_path_str(status, "health.reboot.text"), "logical slot"));
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_nothing_contradicts),
 		cmocka_unit_test(test_may_fail_is_exact),
 		cmocka_unit_test(test_the_next_reboot_waits_for_every_role),
+		cmocka_unit_test(test_no_reboot_while_a_slot_is_only_on_the_leader),
 		cmocka_unit_test(test_equal_candidates_are_listed),
 		cmocka_unit_test(test_a_replica_stuck_past_the_leader_has_no_lag),
 	};
