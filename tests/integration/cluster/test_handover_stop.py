@@ -72,7 +72,7 @@ def test_the_key_is_given_away_while_the_old_server_archives(cluster):
     n0.start()
     wait_until(n0.streams_from_somebody, 30, "n0 streams")
     assert not said(n0, "running pg_rewind")
-    assert c.store.json("history")[-1][2].endswith("PostgreSQL of n0 was stopping: shutting down, stopping PostgreSQL rule=1.15")
+    assert c.store.json("history")[-1][2].endswith("; switchover from n0, whose agent was stopped")
 
 
 def test_nobody_is_left_to_ask(cluster):

@@ -502,9 +502,8 @@ static void test_compared_before_it_follows(void **state)
 }
 
 /* The view shows the new key when the race ends: who led before is not forgotten. */
-static void test_reason(void **state)
+static void expect_reason(const char *stepped_down, const char *reason)
 {
-	(void)state;
 	struct fx *f = fx_new();
 	fx_as_replica(f);
 	f->set.last_leader_timeout_ms = 30000;
@@ -514,14 +513,22 @@ static void test_reason(void **state)
 	fx_run(f);
 	f->sql.receiver_streaming = false;
 	FX_SET(f->members[1].state, "stopped");
-	FX_SET(f->members[1].stepped_down, "shutting down");
+	FX_SET(f->members[1].stepped_down, stepped_down);
 	fx_leader(f, "");
 	fx_run(f);
 	fx_expect_task(f, TASK_PROMOTE);
-	assert_string_equal(
-		f->m.timeline.reason, "failover: PostgreSQL of b was stopped: shutting down");
+	assert_string_equal(f->m.timeline.reason, reason);
 	assert_null(strstr(f->notes, "promoting without"));
 	free(f);
+}
+
+static void test_reason(void **state)
+{
+	(void)state;
+	expect_reason("demoted self rule=J2",
+		"failover: PostgreSQL of b was stopped: demoted self rule=J2");
+	expect_reason("shutting down, stopping PostgreSQL rule=1.15",
+		"switchover from b, whose agent was stopped");
 }
 
 static void test_setting(void **state)

@@ -142,6 +142,14 @@ bool stopped_leader_awaited(struct step *s)
 		(int)(limit_ms / 1000), stop->leader);
 }
 
+/* A planned reboot must not raise the alarms of a failover. */
+static bool stepped_down_to_exit(const struct member *m)
+{
+	char ending[32];
+	snprintf(ending, sizeof(ending), " rule=%s", rule_name(RULE_1_15));
+	return str_ends(m->stepped_down, ending);
+}
+
 /* Writes the reason for this promotion to `out`. Returns a detail to append: why the old leader
  * stepped down, according to its member key, or "". */
 static const char *promotion_cause(const struct step *s, char *out, size_t size)
@@ -169,6 +177,8 @@ static const char *promotion_cause(const struct step *s, char *out, size_t size)
 		snprintf(out, size, "failover: no sign of life from %s", old);
 	else if (str_eq(m->state, "running"))
 		snprintf(out, size, "failover: %s lost its leader key", old);
+	else if (stepped_down_to_exit(m))
+		snprintf(out, size, "switchover from %s, whose agent was stopped", old);
 	else {
 		snprintf(out, size, "failover: PostgreSQL of %s was %s", old, m->state);
 		return m->stepped_down;
