@@ -171,7 +171,7 @@ def check_crash_recovery(c, n0):
         return None
     startup = wait_until(replaying, 60, "the startup process has left the first segment", every=0.002)
     try:
-        recovery = wait_text(lambda: in_key(c, n0), r"WAL recovery: .*(B|bytes) of \d+ MB \(\d+%\).*")
+        recovery = wait_text(lambda: in_key(c, n0), r"WAL recovery: (?!0 bytes).*(B|bytes) of \d+ MB \(\d+%\).*")
     finally:
         os.kill(startup, signal.SIGCONT)
     assert abs(recovery["total_bytes"] - wal) < MB and 0 < recovery["done_bytes"] <= wal
