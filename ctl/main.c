@@ -417,6 +417,10 @@ static void run(struct ctl *c, const struct command *cmd, int argc, char **argv)
 		help_print_command(cmd);
 		return;
 	}
+	if (rc != ERR_OK && cmd->run == cmd_psql)
+		fail_usage("%s\nPut psql's own options after --, and give a file as input: "
+			   "%s psql -- -At <FILE",
+			err.text, c->prog);
 	if (rc != ERR_OK)
 		fail_usage("%s", err.text);
 	if (a.word_count < min_words)

@@ -531,6 +531,10 @@ static json_t *socket_get(struct ctl *c, const char *path, bool needed)
 	struct answer a;
 	rest_call(c, NULL, "GET", path, NULL, SOCKET_WAIT_MS, &a);
 	json_t *doc = answer_json(&a);
+	if (needed && doc == NULL && a.status == 503)
+		fail("The agent at %s says: %s. If it has only just started, try again in a few "
+		     "seconds. Otherwise %s status shows the cause",
+			c->socket, a.body != NULL ? a.body : "503", c->prog);
 	if (needed && (doc == NULL || a.status != 200))
 		fail("The agent at %s did not respond to GET %s: %ld %s", c->socket, path, a.status,
 			a.body != NULL ? a.body : "");

@@ -8,6 +8,7 @@
 #include "common/config/access/hba_change.h"
 #include "common/config/params.h"
 #include "common/config/validate/change.h"
+#include "common/config/validate/deletion.h"
 #include "common/config/validate/validate.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
@@ -283,6 +284,20 @@ static void warn_of_lost_statistics(const json_t *before, const json_t *after)
 			library, library, list);
 }
 
+/* The agents ignore an invalid slot, and whoever has declared it would wait for it in vain. */
+static void warn_of_invalid_slots(const json_t *before, const json_t *after)
+{
+	AUTO(buf) old = BUF_INIT(LIMIT_CONFIG_FILE);
+	AUTO(buf) why = BUF_INIT(LIMIT_CONFIG_FILE);
+	(void)deletion_in_doubt(DELETION_SLOTS, NULL, before, &old);
+	if (deletion_in_doubt(DELETION_SLOTS, NULL, after, &why) &&
+		!str_eq(buf_str(&why), buf_str(&old)))
+		(void)fprintf(stderr,
+			"Warning: %s. Until this is corrected, it has no effect, and no "
+			"replication slot is dropped.\n",
+			buf_str(&why));
+}
+
 /* What has no effect or cannot be used is told before the question, once it is new. */
 static void warn(const json_t *before, const json_t *after)
 {
@@ -322,6 +337,7 @@ static void warn(const json_t *before, const json_t *after)
 	change_check_parameters(before, after, &lines);
 	print_warnings(&lines);
 	warn_of_lost_statistics(before, after);
+	warn_of_invalid_slots(before, after);
 }
 
 /* The agent of this node may be of a release that checks nothing, so the check is made here too. */

@@ -17,6 +17,10 @@ static bool read_line(char *out, size_t out_len)
 	(void)fflush(stdout);
 	if (fgets(line, sizeof(line), stdin) == NULL) {
 		(void)fputs("Aborted!\n", stderr);
+		if (!isatty(STDIN_FILENO))
+			(void)fputs("The input ended before this question was answered. Most "
+				    "commands ask nothing with --force.\n",
+				stderr);
 		exit(1);
 	}
 	line[strcspn(line, "\r\n")] = '\0';

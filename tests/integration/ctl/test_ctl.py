@@ -45,7 +45,9 @@ def test_ctl(pair):
     assert ctl.run("list", "--nope").returncode == 2 and ctl.run("nope").returncode == 2
     assert ctl.run("restart", "it", "n1", "--scheduled", "nonsense", "--force").returncode == 1
     r = ctl.run("switchover", "--candidate", "n1", text="")
-    assert r.returncode == 1 and b"Aborted!" in r.stderr
+    assert r.returncode == 1 and b"Aborted!" in r.stderr and b"--force" in r.stderr
+    r = ctl.run("psql", "-Atc", "SELECT 1")
+    assert r.returncode == 2 and b"psql's own options after --" in r.stderr
 
     # configuration
     out = ctl.ok("edit-config", "-s", "ttl=7", "-p", "ext.guc=1", "--force")

@@ -101,6 +101,9 @@ def check_warnings(c, m):
     _, _, err = on_node(m, "edit-config", "-s", "postgresql.pg_hba=[host all all 10.0.0.0 md5]", "-s", "ttl=030", text="n\n")
     assert "Warning: ttl is 24, because" in err and "Warning: postgresql.pg_hba.0 " in err and "such as 10.0.0.0/32" in err
     assert "Warning: postgresql.pg_hba does not admit the replication role" in err
+    for slot, invalid in (("a-b={type: physical}", True), ("a={type: logical, database: d}", True), ("a={type: physical}", False)):
+        _, _, err = on_node(m, "edit-config", "-s", "slots." + slot, text="n\n")
+        assert ("Warning: slots.%s is invalid" % slot.split("=")[0] in err) == invalid, err
 
 
 def check_many_members(c, m):

@@ -26,6 +26,7 @@ def test_a_dcs_that_is_down(make):
         op.finds("dcs_unreachable", m, "does not respond: .*(?i:connect)", "Check the DCS servers")
     assert "Writes:     yes, on n0" in op.last and "a failover needs the DCS" in op.last
     wait_until(lambda: b"cannot be read from the DCS" in op.run("show-config").stderr, BOUND, "show-config refuses the outdated state")
+    assert b"status shows the cause" in op.run("show-config").stderr
     for operator in (op, Operator(c, None)):
         r = operator.run("status")
         assert r.returncode == 2 and b"condition=dcs_unreachable" in r.stdout and b"| n1 " in r.stdout, r
