@@ -153,6 +153,7 @@ static void print_next_steps(const struct run *r)
 		printf("  Run ALTER EXTENSION ... UPDATE where pg_available_extensions shows an "
 		       "update.\n");
 	printf("  Take a new base backup: the old backups cannot replay the WAL of PostgreSQL %d.\n"
+	       "  If pgregent manages the backups, the leader takes that one by itself.\n"
 	       "  Then run `%s pg-upgrade --finish`.\n",
 		(int)u->to, r->c->prog);
 }
