@@ -21,8 +21,8 @@ pytest=(/usr/bin/python3 -B -m pytest -p no:cacheprovider -q --no-header -rfEsx)
 if [ "${1:-}" = --quick ]; then
 	mapfile -t tests < <(awk '/^[a-z]/ {print "tests/integration/" $1}' tests/integration/quick.txt)
 	jobs=${JOBS:-$((2 * $(nproc)))}
-	# The life test takes as long as all other tests that need root. Unlike load, loadgroup hands out the tests one by one, in their order.
-	distribution=loadgroup root_jobs=(-n 2 --dist loadgroup)
+	# The life test is the longest, and two more processes share the other tests that need root. Unlike load, loadgroup hands out the tests one by one, in their order.
+	distribution=loadgroup root_jobs=(-n 3 --dist loadgroup)
 else
 	tests=("${@:2}")
 	# Some tests of the whole suite keep a processor busy, and others have tight time limits.
