@@ -27,7 +27,8 @@ B        := build/san
 # What the tests run has no warnings. A build for use meets newer compilers and libraries, which have other ones.
 # -Og -g1 compiles a third faster than -O1 -g, and the reports of the sanitizers still have line numbers.
 OPT      := -Werror -Og -g1 -fsanitize=address,undefined -fno-sanitize-recover=undefined -fno-omit-frame-pointer
-LINKOPT  := -fsanitize=address,undefined
+# The tests link nearly 200 programs, which gold does faster.
+LINKOPT  := -fsanitize=address,undefined $(if $(shell command -v ld.gold),-fuse-ld=gold)
 else
 B        := build/release
 OPT      := -O2 -g -D_FORTIFY_SOURCE=2

@@ -200,7 +200,7 @@ static void test_words(void **state)
 	static const char *const rows[][2] = { { "user", "postgres" }, { "sslcrldir", "/crl" },
 		{ "tcp_user_timeout", "7000" }, { "host", "db" }, { "krbsrvname", "pg" },
 		{ "options", "-c a.b=c -c statement_timeout=2000 -c search_path=pg_catalog -c "
-			     "role=none -c jit=off" } };
+			     "role=none -c jit=off -c pg_stat_statements.track=none" } };
 	for (size_t i = 0; i < ARRAY_LEN(rows); i++)
 		assert_string_equal(pgc_params_get(&conn.params, rows[i][0]), rows[i][1]);
 	assert_null(pgc_params_get(&conn.params, "no_word"));
