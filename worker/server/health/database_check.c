@@ -165,6 +165,10 @@ static void on_run(struct co *co, void *arg)
 	dc->unfinished = dc->names == NULL || dc->collations_read < PQntuples(dc->names);
 	if (dc->run_generation == dc->generation)
 		collations_end_run(&dc->collations, !dc->unfinished);
+	/* A task has cut the first run short. A switchover needs its results, so it is repeated as
+	 * soon as that task has ended. */
+	if (dc->unfinished && !is_wanted(dc) && !dc->collations.has_run)
+		dc->collations.wants_run = json_object_size(dc->collations.of_leader) > 0;
 	PQclear(dc->names);
 	dc->names = NULL;
 	pgc_close(&dc->conn);
