@@ -12,6 +12,7 @@ import time
 ROOT = os.path.abspath(os.path.join(os.path.dirname(__file__), "../../../.."))
 BUILD = os.path.join(ROOT, os.environ.get("PGREGENT_BUILD", "build/san"))
 PG_USER = "postgres"
+POLL_PAUSE_MAX = 1.0  # seconds
 RESERVED_MAX = 200  # far more than a test has, far less than descriptors
 
 
@@ -34,8 +35,10 @@ def program(name):
 def wait_until(cond, bound=10.0, what="", every=0.02):
     """The first true value of cond(); an AssertionError that says what was waited for after `bound` seconds. Time in which the
     machine stands still does not count: nobody could have made it true."""
-    end = time.monotonic() + bound
+    began = time.monotonic()
+    end = began + bound
     while True:
+        asked = time.monotonic()
         value = cond()
         if value:
             return value
@@ -43,8 +46,10 @@ def wait_until(cond, bound=10.0, what="", every=0.02):
         if now >= end:
             said = what() if callable(what) else what or getattr(cond, '__name__', cond)
             raise AssertionError(f"not within {bound} s: {said}")
-        time.sleep(every)
-        late = time.monotonic() - now - every
+        # A condition that logs in or runs a program would otherwise take the processors from the servers that it waits for.
+        pause = max(every, min(4 * (now - asked), (now - began) / 10, POLL_PAUSE_MAX))
+        time.sleep(pause)
+        late = time.monotonic() - now - pause
         end += late if late > 0.1 else 0
 
 
