@@ -198,7 +198,7 @@ bench-outages: build/released-optimized/ef0ced8.ready ## time without writes in 
 # STORE="consul etcd" for some of them. The packages are what Patroni needs for its raft.
 bench-stores: ## cost at rest on each DCS
 	@tests/deps-install.sh python3-pysyncobj python3-cryptography
-	@$(MAKE) --no-print-directory SAN=0 all integration-debs
+	@$(MAKE) --no-print-directory SAN=0 all integration-debs $(SERVER_kubernetes)
 	@PYTHONDONTWRITEBYTECODE=1 tests/bench/stores_at_rest.py $(if $(MINUTES),--minutes $(MINUTES)) $(STORE)
 bench-streams: ## GET /primary with and without 100 open event streams
 	@$(MAKE) --no-print-directory SAN=0 all integration-bins
@@ -247,13 +247,13 @@ chaos-faults: ## 100 random faults on a cluster; STORE=etcd
 	@PYTHONDONTWRITEBYTECODE=1 tests/chaos/random_faults.py $(if $(STORE),--store $(STORE)) $(if $(FAULTS),--faults $(FAULTS)) $(if $(SEED),--seed $(SEED))
 # Needs root. tests/chaos/README.md lists the variables. A given PGREGENT_BUILD is used as it is.
 chaos-network: ## 500 network faults and power cuts on three hosts, on every DCS; STORE=raft MODE=strict
-	@$(MAKE) --no-print-directory SAN=0 $(if $(PGREGENT_BUILD),,all) $(if $(filter etcd3 etcd raft,$(STORE)),,integration-debs) deps-install
+	@$(MAKE) --no-print-directory SAN=0 $(if $(PGREGENT_BUILD),,all) $(if $(filter etcd3 etcd raft,$(STORE)),,integration-debs $(SERVER_kubernetes)) deps-install
 	@PGREGENT_BUILD=$(or $(PGREGENT_BUILD),$(CURDIR)/build/release) PYTHONDONTWRITEBYTECODE=1 tests/chaos/network_faults.py \
 		$(if $(STORE),--store $(STORE)) $(if $(MODE),--mode $(MODE)) $(if $(FAULTS),--faults $(FAULTS)) $(if $(SEED),--seed $(SEED)) \
 		$(if $(FAILSAFE),--failsafe $(FAILSAFE)) $(if $(KIND),--kind $(KIND)) $(if $(FIRST),--first $(FIRST)) $(if $(TTL),--ttl $(TTL)) \
 		$(if $(CLUSTERS),--jobs $(CLUSTERS)) $(if $(filter-out 0,$(VIP)),--vip) $(if $(FAST),--fast-failover $(FAST))
 # Needs root. tests/life/README.md describes it. A given PGREGENT_BUILD is used as it is.
-LIFE_NEEDS := $(patsubst %,$(DEBS)/%.ready,pg13 pg17 pg18 pgbackrest-newest seaweedfs)
+LIFE_NEEDS := $(patsubst %,$(DEBS)/%.ready,pg13 pg17 pg18 pgbackrest-newest seaweedfs) $(SERVERS)-servers
 LIFE_NEEDS += $(if $(FAST),$(patsubst %,build/module/%/pgregent_commits.so,15 17 18))
 run_life = PGREGENT_BUILD=$(1) tests/life/run.py $(if $(JOBS),--jobs $(JOBS)) $(if $(TTL),--ttl $(TTL)) $(if $(V),--verbose) $(if $(FAST),--fast-failover $(FAST)) $(if $(VIP),--vip)
 life: deps-install ## random commands and faults on a cluster of pgregent init; as root; SEED=n LIVES=30 STEPS=30 SITES=2 V=1

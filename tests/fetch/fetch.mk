@@ -1,16 +1,17 @@
 # Programs that Debian 12 does not have in the version that the tests need, from a newer Debian.
-integration-debs: $(DEBS)/trixie/usr/bin/patroni $(DEBS)/kube.ready
+integration-debs: $(DEBS)/trixie/usr/bin/patroni
 integration-debs: $(DEBS)/zookeeper.ready
 # The short life upgrades from it.
 integration-debs: $(DEBS)/pg13.ready
 # What make test does not need.
-integration-debs-full: integration-debs $(DEBS)/pgbouncer.ready $(DEBS)/pg17.ready $(DEBS)/pg18.ready
+integration-debs-full: integration-debs $(DEBS)/kube.ready $(DEBS)/pgbouncer.ready $(DEBS)/pg17.ready $(DEBS)/pg18.ready
 $(DEBS)/zookeeper.ready: tests/fetch/unpack-zookeeper.sh tests/fetch/unpack-deb.sh
 	@tests/fetch/unpack-zookeeper.sh $(DEBS)/zookeeper
 	@[ -e $(DEBS)/zookeeper.unavailable ] || touch $@
 $(DEBS)/trixie/usr/bin/patroni:
 	@mkdir -p $(DEBS)
 	@tests/fetch/unpack-deb.sh trixie $(DEBS)/trixie patroni python3-ydiff >$(DEBS).log 2>&1 || { tail -n 20 $(DEBS).log >&2; exit 1; }
+	@/usr/bin/python3 -m compileall -q $(DEBS)/trixie/usr/lib/python3
 # Newer Debians have no Consul.
 integration-debs: $(DEBS)/consul.ready
 $(DEBS)/consul.ready: tests/fetch/unpack-program.sh tests/fetch/unpack-deb.sh
@@ -59,6 +60,16 @@ $(DEBS)/el9.ready: tests/fetch/el9-toolchain.sh
 $(DEBS)/kernel.ready: tests/fetch/unpack-kernel.sh tests/vm/modules.txt
 	@tests/fetch/unpack-kernel.sh $(DEBS)/kernel
 	@touch $@
+# SERVERS=newest runs the integration tests and the lives on these instead of the installed ones: tests/integration/lib/basics/servers.py.
+SERVERS ?= installed
+ifeq ($(filter installed newest,$(SERVERS)),)
+$(error SERVERS=$(SERVERS): installed or newest is allowed)
+endif
+export PGREGENT_SERVERS := $(SERVERS)
+newest-servers: $(patsubst %,$(DEBS)/%.ready,pg18 etcd35 pgbackrest-newest pgbouncer) build/module/18/pgregent_commits.so
+installed-servers:
+integration-debs: $(SERVERS)-servers
+.PHONY: newest-servers installed-servers
 # Released commits, built as they are: whoever runs one comes from there to this tree.
 RELEASED := ef0ced8 49ce6f8 2c97f47 3bb1fa84
 integration-released: $(RELEASED:%=build/released/%.ready)

@@ -11,7 +11,7 @@ import pytest
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "lib"))
 from failures import faults  # noqa: E402
-from basics import util  # noqa: E402
+from basics import servers, util  # noqa: E402
 from doubles.sup import Supervisor  # noqa: E402
 
 LOG_TAIL = 30000
@@ -25,6 +25,7 @@ def pytest_configure(config):
         if signal.getsignal(number) == signal.SIG_IGN:
             signal.signal(number, lambda *_: None)
     config.addinivalue_line("markers", "root: needs root (PID namespaces, capabilities); run apart by tests/run/integration.sh")
+    servers.choose()
     if os.environ.get("PGREGENT_ETCD_BIN"):
         os.environ["PATH"] = os.environ["PGREGENT_ETCD_BIN"] + ":" + os.environ["PATH"]
     config.addinivalue_line("markers", "etcd3: asks etcd's v3 API itself, so no other store can stand in for it")
@@ -55,6 +56,12 @@ def record_result(report):
     if report.failed:
         with open(name + "-failures.txt", "a", errors="replace") as f:
             f.write(f"==== {report.nodeid}\n{report.longreprtext}\n")
+
+
+@pytest.fixture(autouse=True)
+def chosen_postgresql(monkeypatch):
+    """A test may choose another version, which the next test must not inherit."""
+    monkeypatch.setenv("PGREGENT_PG_BIN", os.path.dirname(util.pg_bin("postgres")))
 
 
 @pytest.fixture(scope="session")

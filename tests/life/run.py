@@ -17,6 +17,7 @@ from dataclasses import dataclass
 
 TESTS = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 sys.path[:1] = [TESTS, TESTS + "/integration/lib"]
+from basics import servers  # noqa: E402
 from namespaces import mounts  # noqa: E402
 from life.cluster_site import Site  # noqa: E402
 from life.ledger import Violation  # noqa: E402
@@ -46,6 +47,7 @@ def describe_state(site: Site) -> None:
 
 def live(seed: int, script: str | None, options: argparse.Namespace) -> Result:
     mounts.private()
+    servers.choose()
     name, began, rng = script or f"seed {seed}", time.monotonic(), random.Random(seed)
     base = tempfile.mkdtemp(prefix=f"life-{script or seed}.", dir=options.dir)
     os.chmod(base, 0o755)

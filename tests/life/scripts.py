@@ -1,4 +1,5 @@
 """Lives with fixed steps: the one of `make test`, and sequences that lost data or left the cluster stuck in a release."""
+from basics import servers
 from life import mistakes
 from life.variation import Variation
 
@@ -10,7 +11,7 @@ def script(*steps: str | tuple[str, dict], **variation) -> Script:
 
 
 SHORT = script("rolling_restart", "pg_upgrade", "pg_upgrade_finish", "restore", tablespace=True, unlogged=True, large_objects=True,
-               oldest_pgbackrest=True, majors=(13, 15))
+               oldest_pgbackrest=True, majors=(13, servers.INSTALLED_MAJOR))
 KEEP_NODE3 = ("pg_upgrade", {"keep": "node3"})
 # These fail on 2c97f47.
 REGRESSIONS = {

@@ -3,6 +3,7 @@ import os
 import random
 from dataclasses import dataclass, fields, replace
 
+from basics import servers
 from features.backup_rig import fetched
 from features.pg_upgrade_rig import programs_of
 
@@ -38,6 +39,9 @@ class Variation:
         v.file_system = rng.choice(["ext4", "xfs"])
         # pgBackRest 2.45 cannot read PostgreSQL 17, so that upgrade has to be refused.
         v.majors = (13, 15, 17) if v.oldest_pgbackrest else (15, 17, 18)
+        if servers.NEWEST:
+            # Some lives begin with the installed version, so that they have a major upgrade.
+            v.oldest_pgbackrest, v.majors = False, (servers.INSTALLED_MAJOR,) * v.oldest_pgbackrest + (servers.NEWEST_MAJOR,)
         return v
 
     def with_both_options(self, fast_failover: str) -> "Variation":
@@ -54,7 +58,7 @@ class Variation:
         return [] if self.oldest_pgbackrest else [os.path.dirname(fetched("pgbackrest-newest", "usr/bin/pgbackrest"))]
 
     def can_back_up(self, major: int) -> bool:
-        return major <= 15 or not self.oldest_pgbackrest
+        return major <= servers.INSTALLED_MAJOR or servers.NEWEST or not self.oldest_pgbackrest
 
     def first_programs(self) -> str:
         return programs_of(self.majors[0])

@@ -9,7 +9,7 @@ import socket
 import subprocess
 import tarfile
 
-from features.backup_rig import BOUND, aside, fetched, kill_node, set_section
+from features.backup_rig import BOUND, aside, fetched, newer_pgbackrest, kill_node, set_section
 from members.incidents import FastMember, edit_file, power_off, settings, stop
 from features.pg_upgrade_rig import Upgrade
 from basics.pki import openssl
@@ -205,30 +205,30 @@ def test_new_clusters_from_a_repository(backups, work):
 
 def test_the_stanza_follows_a_major_upgrade(backups, work):
     u = Upgrade(work, n=2, postgresql=settings())
-    b = backups(cluster=u.c, section={"program": fetched("pgbackrest", "usr/bin/pgbackrest"), "interval": "1d"})
+    b = backups(cluster=u.c, section={"program": newer_pgbackrest(), "interval": "1d"})
     u.start()
     wait_until(lambda: labels(b), BOUND, "the first backup", 0.3)
     b.back_up()
     earlier = (b.insert(0), labels(b)[-1])
     b.c.leader().sql("DELETE FROM probe")
     assert "stanza-upgrade" not in u.command("--keep", "none", "--force")
-    u.wait_serving(17, u.c.members)
+    u.wait_serving(u.to, u.c.members)
     u.ctl("pg-upgrade", "--finish", "--force")
     b.back_up()
     assert b.listed()["backups_of_other_versions"] >= 1
     for target in earlier:
         out = b.ctl("restore", "--to", target, "--force", status=1)
-        assert "before the major upgrade from PostgreSQL %d to 17" % u.old in out and "init --from-backup" in out, out
+        assert "before the major upgrade from PostgreSQL %d to %d" % (u.old, u.to) in out and "init --from-backup" in out, out
     target = b.insert(1)
     b.insert(2)
     b.ctl("restore", "--to", target, "--force")
     b.wait_rows([1])
-    u.wait_serving(17, u.c.members)
+    u.wait_serving(u.to, u.c.members)
 
 
 def test_backups_from_before_an_upgrade_are_restored_after_going_back(backups, work):
     u = Upgrade(work, n=2, postgresql=settings())
-    b = backups(cluster=u.c, section={"program": fetched("pgbackrest", "usr/bin/pgbackrest")})
+    b = backups(cluster=u.c, section={"program": newer_pgbackrest()})
     u.start()
     b.back_up()
     target = b.insert(1)

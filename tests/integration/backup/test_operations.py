@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from features.backup_rig import BOUND, aside, fetched
+from features.backup_rig import BOUND, aside, newer_pgbackrest
 from members.cluster import Cluster
 from members.incidents import FastMember, settings, stop
 from members.installed import Installed
@@ -149,7 +149,7 @@ def test_the_lock_admits_one_and_outlives_no_owner(backups):
 
 def test_a_restore_and_an_upgrade_start_at_once(backups, work):
     u = Upgrade(work, n=2, member=FastMember, postgresql=settings(), **PATIENT)
-    b = backups(cluster=u.c, section={"program": fetched("pgbackrest", "usr/bin/pgbackrest")}).start()
+    b = backups(cluster=u.c, section={"program": newer_pgbackrest()}).start()
     n0, n1 = b.c.members
     b.back_up()
     target = b.insert(1)
@@ -158,7 +158,7 @@ def test_a_restore_and_an_upgrade_start_at_once(backups, work):
         plan = json.loads(request(n0, "POST /pgregent/restore", {"action": "check", "target": target, "flush": flush})[2])
         assert plan["error"] == "", plan
     starts = [(n1, "POST /pgregent/restore", {**plan, "action": "start", "target": target}),
-              (n0, "POST /pgregent/pg-upgrade", {"action": "start", "to": 17, "bin_dir": u.bin, "keep": "n1"})]
+              (n0, "POST /pgregent/pg-upgrade", {"action": "start", "to": u.to, "bin_dir": u.bin, "keep": "n1"})]
     u.hold("initdb")
     with ThreadPoolExecutor() as pool:
         for attempt in range(6):

@@ -4,7 +4,7 @@ import os
 
 import pytest
 
-from features.backup_rig import BOUND, fetched
+from features.backup_rig import BOUND, newer_pgbackrest
 from members.incidents import connect
 from features.pg_upgrade_rig import programs_of
 from basics.util import wait_until
@@ -24,7 +24,7 @@ def restart_with(b, **parameters):
 def test_wal_that_needs_higher_settings_than_the_backup_and_today(backups, monkeypatch, major):
     monkeypatch.setenv("PGREGENT_PG_BIN", programs_of(major))
     origins = "max_active_replication_origins" if major >= 18 else "max_replication_slots"
-    b = backups(n=1, section={"program": fetched("pgbackrest", "usr/bin/pgbackrest")}).start()
+    b = backups(n=1, section={"program": newer_pgbackrest()}).start()
     n0, = b.c.members
     b.back_up()
     restart_with(b, max_prepared_transactions=3, **{origins: 20})

@@ -9,14 +9,14 @@ import time
 
 import psycopg2
 
-from features.backup_rig import BOUND, fetched, kill_node
+from features.backup_rig import BOUND, newer_pgbackrest, kill_node
 from members.cluster import Member
 from features.pg_upgrade_rig import PlacedMember
 from basics.util import give_to_pg_user, pg_bin, wait_until
 
 
 def newest_pgbackrest() -> dict:
-    return {"program": fetched("pgbackrest", "usr/bin/pgbackrest")}
+    return {"program": newer_pgbackrest()}
 
 
 def in_database(m: Member, database: str, query: str) -> list | None:

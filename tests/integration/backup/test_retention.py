@@ -4,7 +4,7 @@ import os
 import signal
 import subprocess
 
-from features.backup_rig import BOUND, fetched, set_section
+from features.backup_rig import BOUND, newer_pgbackrest, set_section
 from members.incidents import edit_file, settings
 from features.pg_upgrade_rig import Upgrade
 from features.repository_rig import full_backup, labels, reload_section, set_ages
@@ -94,7 +94,7 @@ def test_backups_that_fail_their_verification_do_not_displace_a_verified_one(bac
 
 def test_an_upgrade_that_is_undone_expires_nothing(backups, work):
     u = Upgrade(work, n=2, postgresql=settings())
-    b = backups(cluster=u.c, section={"program": fetched("pgbackrest", "usr/bin/pgbackrest"), "retention": 2})
+    b = backups(cluster=u.c, section={"program": newer_pgbackrest(), "retention": 2})
     u.start()
     first = full_backup(b)
     target = b.insert(1)

@@ -9,7 +9,7 @@ import subprocess
 import psycopg2
 import pytest
 
-from features.backup_rig import BOUND, aside, fetched, kill_node
+from features.backup_rig import BOUND, aside, fetched, newer_pgbackrest, kill_node
 from features.pg_upgrade_rig import Upgrade
 from members.incidents import Operator, connect, frozen, settings, stop
 from namespaces.mounts import SmallDisk
@@ -284,7 +284,7 @@ def test_the_copy_never_fills_the_volume(backups):
 
 def test_the_copy_keeps_its_version_in_a_major_upgrade(backups, work):
     u = Upgrade(work, n=1)
-    b = backups(cluster=u.c, section={"program": fetched("pgbackrest", "usr/bin/pgbackrest")})
+    b = backups(cluster=u.c, section={"program": newer_pgbackrest()})
     n0, = u.start().c.members
     b.back_up()
     b.ctl("restore", "--to", "latest", "--copy")

@@ -7,7 +7,7 @@ import signal
 
 import pytest
 
-from features.backup_rig import BOUND, aside, fetched, kill_node, set_section
+from features.backup_rig import BOUND, aside, fetched, newer_pgbackrest, kill_node, set_section
 from members.incidents import Operator, power_off, stop
 from namespaces.mounts import SmallDisk
 from features.pg_upgrade_rig import Upgrade
@@ -171,7 +171,7 @@ def test_an_automatic_verification_gives_way(backups):
 
 def test_a_new_version_is_verified_and_other_volumes_stay_clean(backups, work):
     u = Upgrade(work, n=2)
-    b = backups(cluster=u.c, section={"program": fetched("pgbackrest", "usr/bin/pgbackrest"), "interval": "1d", **WEEKLY})
+    b = backups(cluster=u.c, section={"program": newer_pgbackrest(), "interval": "1d", **WEEKLY})
     n0, n1 = u.start().c.members
     wait_until(lambda: os.path.exists(n1.tablespace + "/pgregent.verify"), BOUND, "n1 restores the tablespace", 0.05)
     u.command("--keep", "n1", "--force")

@@ -7,6 +7,7 @@ import subprocess
 
 import pytest
 
+from basics import servers
 from features import poolers
 from members.cluster import Cluster, WriteProbe
 from members.either_member import Either
@@ -91,6 +92,7 @@ def shown(c, name):
 
 
 def test_minor_version_in_strict_synchronous_mode(make):
+    servers.begin_below(16)
     new_bin = os.path.dirname(pg_bin("postgres"))
     new = subprocess.check_output([pg_bin("postgres"), "--version"], text=True).split()[2]
     if os.path.exists(OLD + ".unavailable") or not new.startswith("15."):

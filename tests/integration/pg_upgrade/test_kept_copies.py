@@ -37,7 +37,7 @@ def test_rewind_before_finish_keeps_the_rows_of_a_tablespace(upgrade):
     c, (n0, n1) = u.c, u.c.members
     old_dir, = os.listdir(n0.tablespace)
     u.request("")
-    u.wait_serving(17, c.members)
+    u.wait_serving(u.to, c.members)
     for m in c.members:
         wait_until(lambda: old_dir not in os.listdir(m.tablespace), BOUND, m.name + " removes the old version's hard links")
     # The WAL directory of n1 still has the old version's segments.
@@ -47,7 +47,7 @@ def test_rewind_before_finish_keeps_the_rows_of_a_tablespace(upgrade):
 
     # An earlier release has left hard links on n0, and files that no longer change on a member that it has cloned.
     for m, how in ((n0, "-al"), (n1, "-a")):
-        subprocess.run(["cp", how, *glob.glob(m.tablespace + "/PG_17_*"), m.tablespace + "/PG_14_202107181"], check=True, **as_pg_user())
+        subprocess.run(["cp", how, *glob.glob(m.tablespace + f"/PG_{u.to}_*"), m.tablespace + "/PG_14_202107181"], check=True, **as_pg_user())
     n0.sql("UPDATE far SET filler = 'updated'")
     n0.sql("CHECKPOINT")
     u.assert_alike(c.members)

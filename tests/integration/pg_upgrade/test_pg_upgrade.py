@@ -5,13 +5,14 @@ import subprocess
 
 import pytest
 
+from basics import servers
 from members.cluster import WriteProbe
 from members.incidents import stop
 from features.pg_upgrade_rig import BOUND, programs_of
 from basics.util import as_pg_user, wait_until
 
 # Pairs of versions, such as "15:18 17:18"; 0 is the version of the other tests.
-PAIRS = [tuple(map(int, pair.split(":"))) for pair in os.environ.get("PGREGENT_PG_UPGRADES", "0:17").split()]
+PAIRS = [tuple(map(int, pair.split(":"))) for pair in os.environ.get("PGREGENT_PG_UPGRADES", f"0:{servers.UPGRADE_MAJOR}").split()]
 
 
 @pytest.mark.parametrize("old,new", PAIRS)
@@ -86,7 +87,7 @@ def test_lagging_replica_is_cloned_and_back_loses_only_later_writes(upgrade):
     n0.sql("DELETE FROM plain WHERE id = 7")
     before = n0.content()
     u.request("n2")
-    u.wait_serving(17, [n0, n1])
+    u.wait_serving(u.to, [n0, n1])
     assert n1.copies() == 2 and "not at the shutdown checkpoint" in n1.proc.text()
     u.assert_alike([n0, n1])
     assert n1.content() == before
@@ -116,7 +117,7 @@ def test_replica_with_a_short_file_is_cloned(upgrade):
     n0, n1 = u.c.members
     os.truncate(n1.dir + "/data/" + n1.sql("SELECT pg_relation_filepath('far')")[0][0], 8192)
     u.request("")
-    u.wait_serving(17, [n0, n1])
+    u.wait_serving(u.to, [n0, n1])
     assert n1.copies() == 2 and "has 8192 bytes, and the leader's file" in n1.proc.text()
     u.assert_alike([n0, n1])
     assert "no replica was kept" in u.ctl("pg-upgrade", "--back", "--force", status=1)
@@ -130,5 +131,5 @@ def test_replica_without_the_checksums_of_the_leader_is_cloned(upgrade):
     n1.start()
     u.c.wait_followed(n0, BOUND)
     u.request("")
-    u.wait_serving(17, [n0, n1])
+    u.wait_serving(u.to, [n0, n1])
     assert n1.copies() == 2 and "the leader has data checksums, and this replica has none" in n1.proc.text()

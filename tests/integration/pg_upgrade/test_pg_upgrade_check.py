@@ -26,7 +26,7 @@ def test_check_names_each_obstacle(upgrade):
     for text in ("n0: error: database postgres needs a library", "n1: error: database postgres needs a library",
                  "n0: error: pg_upgrade --check: could not load library", "n0: error: archive_command would use one WAL archive",
                  "n0: warning: logical slot consumer will be lost", "n0: warning: physical slot other_site will be lost",
-                 "n1: error: PostgreSQL 17 refuses a configuration file", "vacuum_defer_cleanup_age", "choose --keep MEMBER"):
+                 f"n1: error: PostgreSQL {u.to} refuses a configuration file", "vacuum_defer_cleanup_age", "choose --keep MEMBER"):
         assert text in said, said
 
     # The members refuse it too if the check is left out, and the primary is not stopped.
@@ -71,7 +71,7 @@ def test_mount_is_refused_and_symbolic_link_of_root_is_carried(upgrade):
     os.rmdir(disk.path)
     os.symlink("/var/log/db", disk.path)
     u.request("")
-    u.wait_serving(17, u.c.members)
+    u.wait_serving(u.to, u.c.members)
     assert os.readlink(disk.path) == "/var/log/db"
 
 

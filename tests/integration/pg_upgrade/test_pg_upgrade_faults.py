@@ -111,7 +111,7 @@ def test_faults_that_the_upgrade_survives(upgrade):
         # The leader's node is lost as soon as the new version is decided, before or after its first start.
         wait_until(lambda: u.state().get("phase") == "upgraded", BOUND, lambda: "the decision: %s" % u.stored(), 0.005)
         restart(n0)
-        leader = u.wait_serving(17, [n0, n1])
+        leader = u.wait_serving(u.to, [n0, n1])
         acknowledged = len(writers.acks[leader.name])
         wait_until(lambda: len(writers.acks[leader.name]) > acknowledged, BOUND, "the new version acknowledges commits")
     assert writers.missing_on(leader) == [] and n1.copies() == 1
@@ -146,7 +146,7 @@ def test_faults_after_back_and_finish(upgrade):
     u = upgrade(n=2).start()
     n0, n1 = u.c.members
     u.request("n1")
-    wait_until(lambda: n0.serves(17) and u.stored()["analyzed"] and os.path.exists(n1.dir + "/data/pgregent.kept"), BOUND, "n1 is kept")
+    wait_until(lambda: n0.serves(u.to) and u.stored()["analyzed"] and os.path.exists(n1.dir + "/data/pgregent.kept"), BOUND, "n1 is kept")
     n0.sql("INSERT INTO probe VALUES (1, 'on the new version')")
 
     # The kept replica is lost before it takes over, so the new version serves again.
@@ -154,13 +154,13 @@ def test_faults_after_back_and_finish(upgrade):
     n1.proc.wait(BOUND)
     u.c.store.put("pg_upgrade", json.dumps({**u.stored(), "phase": "reverting"}))
     assert "left before it took over" in u.wait_phase("upgraded")["reason"]
-    u.wait_serving(17, [n0])
+    u.wait_serving(u.to, [n0])
 
     # It returns after the upgrade has finished, and the leader's node restarts meanwhile.
     u.ctl("pg-upgrade", "--finish", "--force")
     restart(n0)
     n1.start()
-    assert u.wait_serving(17, [n0, n1]) is n0 and n1.copies() == 2
+    assert u.wait_serving(u.to, [n0, n1]) is n0 and n1.copies() == 2
     u.assert_alike([n0, n1])
     assert n1.sql("SELECT v FROM probe") == [(1,)]
     for m in (n0, n1):

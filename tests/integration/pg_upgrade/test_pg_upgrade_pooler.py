@@ -27,7 +27,7 @@ def test_no_error_through_the_poolers(work):
             wait_until(lambda: leader.helper("worker") not in (None, worker), BOUND, "the worker is replaced")
             time.sleep(6)  # The pause that the old worker asked for ends after 5 s, and nothing shows that.
             u.release("pg_upgrade")
-            u.wait_serving(17, c.members)
+            u.wait_serving(u.to, c.members)
             load.wait_more()
         assert not load.errors() and load.lost_and_repeated(leader) == ([], [])
     finally:

@@ -3,14 +3,13 @@ import concurrent.futures
 import contextlib
 import os
 import re
-import shutil
 import subprocess
 import time
 
 import psycopg2.errors
 import pytest
 
-from features.backup_rig import Backups, fetched
+from features.backup_rig import Backups, newer_pgbackrest
 from members.incidents import connect, reconfigure, settings
 from features.pg_upgrade_rig import BOUND, programs_of
 from basics.util import as_pg_user, wait_until
@@ -43,13 +42,13 @@ def test_check_uses_the_real_configuration(upgrade, monkeypatch):
 
     rules = append(data + "pg_hba.conf", "hostssl all all 192.0.2.0/24 md5 clientcert=1")
     said = u.command("--keep", "none", "--force", status=1)
-    assert "n0: error: PostgreSQL 17 does not start" in said and 'invalid value for clientcert: "1"' in said, said
+    assert f"n0: error: PostgreSQL {u.to} does not start" in said and 'invalid value for clientcert: "1"' in said, said
     assert "n0: warning: parameter vacuum_defer_cleanup_age will have no effect" in said, said
     put(data + "pg_hba.conf", rules)
 
     mappings = append(data + "pg_ident.conf", "incomplete")
     said = u.command("--check", "--keep", "none", status=1)
-    assert re.search(r"n0: error: PostgreSQL 17 refuses line \d+ of \S+/pg_ident.conf", said) and said.count("error:") == 1, said
+    assert re.search(rf"n0: error: PostgreSQL {u.to} refuses line \d+ of \S+/pg_ident.conf", said) and said.count("error:") == 1, said
     put(data + "pg_ident.conf", mappings)
     assert n0.postmaster() == postmaster and os.path.exists(data + "live.pid")
 
@@ -60,7 +59,7 @@ def test_check_uses_the_real_configuration(upgrade, monkeypatch):
         u.wait_held("pg_upgrade")
         append(data + "pg_hba.conf", "hostssl all all 192.0.2.0/24 md5 clientcert=1")
         u.release("pg_upgrade")
-        assert "PostgreSQL 17 ACCEPTS NO COMMITS" in command.result()
+        assert f"PostgreSQL {u.to} ACCEPTS NO COMMITS" in command.result()
     put(data + "pg_hba.conf", rules)
     wait_until(lambda: u.stored()["analyzed"], BOUND, "ANALYZE has run")
     assert n0.sql("SELECT inherited FROM pg_stats WHERE tablename = 'parted'") == [(True,)]
@@ -85,22 +84,23 @@ def test_subscriptions_need_origins_in_18(upgrade, monkeypatch):
 
 
 def test_check_tries_pgbackrest_and_finish_warns_without_a_backup(upgrade, work):
-    installed = subprocess.run(["pgbackrest", "version"], capture_output=True, text=True, check=True).stdout
+    outdated = "/usr/bin/pgbackrest"
+    installed = subprocess.run([outdated, "version"], capture_output=True, text=True, check=True).stdout
     if tuple(map(int, re.search(r"(\d+)\.(\d+)", installed).groups())) >= (2, 52):
         pytest.skip("AN OUTDATED PGBACKREST IS NOT TESTED: %s reads PostgreSQL 17" % installed.strip())
     u = upgrade(n=1, postgresql=settings())
-    b = Backups(work, cluster=u.c, section={"program": shutil.which("pgbackrest")})
+    b = Backups(work, cluster=u.c, section={"program": outdated})
     n0, = u.start().c.members
     b.back_up()
     said = u.command("--keep", "none", "--force", "--archive-ready", status=1)
-    assert "pgbackrest cannot read PostgreSQL 17" in said and "control version" in said, said
+    assert f"pgbackrest cannot read PostgreSQL {u.to}" in said and "control version" in said, said
 
-    newer = fetched("pgbackrest", "usr/bin/pgbackrest")
+    newer = newer_pgbackrest()
     reloads = n0.proc.text().count("received SIGHUP")
-    reconfigure(n0, shutil.which("pgbackrest"), newer)
+    reconfigure(n0, outdated, newer)
     wait_until(lambda: n0.proc.text().count("received SIGHUP") > reloads, BOUND, "the agent has reloaded")
     u.command("--keep", "none", "--force", "--skip-trial")
-    assert "NO BACKUP OF POSTGRESQL 17" in u.ctl("pg-upgrade", "--finish", text="n\n", status=1)
+    assert f"NO BACKUP OF POSTGRESQL {u.to}" in u.ctl("pg-upgrade", "--finish", text="n\n", status=1)
     b.back_up()
     assert "NO BACKUP" not in u.ctl("pg-upgrade", "--finish", "--force")
 
@@ -121,7 +121,7 @@ def test_more_tables_than_locks(upgrade):
             run("DO $$ BEGIN FOR n IN 0..2999 LOOP EXECUTE 'LOCK t' || n || ' IN ACCESS SHARE MODE'; END LOOP; END $$")
     said = u.command("--keep", "none", "--force")
     assert "a dump of 3004 tables would use up the locks" in said and "Writes will pause" not in said, said
-    assert n0.serves(17) and n0.sql("SELECT count(*) FROM t2999") == [(0,)]
+    assert n0.serves(u.to) and n0.sql("SELECT count(*) FROM t2999") == [(0,)]
 
 
 def test_pause_counts_large_objects_and_findings_are_grouped(upgrade):

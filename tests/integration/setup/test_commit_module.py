@@ -4,7 +4,9 @@ import threading
 
 import pytest
 
-from basics.util import ROOT, give_to_pg_user, pg_bin, wait_until
+from features.backup_rig import newer_pgbackrest
+from basics.servers import UPGRADE_MAJOR, begin_below
+from basics.util import give_to_pg_user, pg_bin, wait_until
 from features.commit_module import install, module_file
 from features.pg_upgrade_rig import programs_of
 from namespaces.machines import connect, create_application, insert, machines_on_bridge, wait_cluster
@@ -17,7 +19,8 @@ def is_protected(m):
 
 
 def test_init_join_a_restart_a_restore_and_an_upgrade(work):
-    old_bin, new_bin = os.path.dirname(pg_bin("postgres")), programs_of(17)
+    begin_below(UPGRADE_MAJOR)
+    old_bin, new_bin = os.path.dirname(pg_bin("postgres")), programs_of(UPGRADE_MAJOR)
     os.mkdir(work + "/repository")
     give_to_pg_user(work + "/repository")
     with machines_on_bridge(work, 3) as machines:
@@ -47,17 +50,17 @@ def test_init_join_a_restart_a_restore_and_an_upgrade(work):
         wait_until(lambda: insert(machines, 3) and all(is_protected(m) for m in machines), 60, "the restored cluster serves", every=0.5)
         leader.ok("pgregentctl", "restore", "--finish", "--force")
         # The installed pgBackRest does not know the new version.
-        leader.ok("pgregent", "set", "backup.program=" + ROOT + "/build/debs/pgbackrest/usr/bin/pgbackrest")
+        leader.ok("pgregent", "set", "backup.program=" + newer_pgbackrest())
 
-        upgrade = ("pgregentctl", "pg-upgrade", "--to", "17", "--bin-dir", new_bin, "--keep", "none", "--force")
+        upgrade = ("pgregentctl", "pg-upgrade", "--to", UPGRADE_MAJOR, "--bin-dir", new_bin, "--keep", "none", "--force")
         refused = leader.run(*upgrade)
         assert refused.returncode == 1 and "pgregent_commits" in refused.stdout + refused.stderr
         for m in machines:
-            install(m, new_bin, module_file(17))
+            install(m, new_bin, module_file(UPGRADE_MAJOR))
         leader.ok(*upgrade)
         wait_cluster(machines, "Quorum Standby")
         wait_until(lambda: insert(machines, 4) and all(is_protected(m) for m in machines), 60, "the new version serves", every=0.5)
-        assert leader.sql("SELECT current_setting('server_version_num')::int / 10000, count(DISTINCT n) FROM t") == "17|4"
+        assert leader.sql("SELECT current_setting('server_version_num')::int / 10000, count(DISTINCT n) FROM t") == f"{UPGRADE_MAJOR}|4"
 
 
 def test_a_demoted_site_does_not_keep_the_other_from_its_promotion(work):

@@ -5,6 +5,7 @@ import subprocess
 
 import pytest
 
+from basics.servers import UPGRADE_MAJOR, begin_below
 from namespaces.machines import etcdctl, machines_on_bridge, token_in, wait_cluster
 from features.pg_upgrade_rig import programs_of
 from basics.util import wait_until
@@ -24,7 +25,8 @@ def refused(m, node, why):
 
 
 def test_leave_spares_a_node_that_an_operation_needs(work):
-    programs = programs_of(17)
+    begin_below(UPGRADE_MAJOR)
+    programs = programs_of(UPGRADE_MAJOR)
     with machines_on_bridge(work, 3) as machines:
         first, second, third = machines
         token = first.init_cluster()
@@ -36,7 +38,7 @@ def test_leave_spares_a_node_that_an_operation_needs(work):
         # A node that is admitted, but does not run yet.
         third.ok("pgregent", "join", token_in(first.ok("pgregent", "token")), "--no-start")
         assert ("join", "node3") in holders(first)
-        assert "node3 is joining" in first.run("pgregentctl", "pg-upgrade", "--to", "17", "--check").stderr
+        assert "node3 is joining" in first.run("pgregentctl", "pg-upgrade", "--to", UPGRADE_MAJOR, "--check").stderr
         third.start("pgregent", "/etc/pgregent/pgregent.yml")
         wait_cluster(machines, "Quorum Standby", 180)
 
@@ -50,8 +52,8 @@ def test_leave_spares_a_node_that_an_operation_needs(work):
             assert run.wait(300) == 0
         wait_cluster(machines, "Quorum Standby", 180)
 
-        with subprocess.Popen(first.inside(["pgregentctl", "pg-upgrade", "--to", "17", "--bin-dir", programs, "--keep", "node3", "--skip-trial",
-                                            "--force"]), env=first.env) as run:
+        with subprocess.Popen(first.inside(["pgregentctl", "pg-upgrade", "--to", UPGRADE_MAJOR, "--bin-dir", programs, "--keep", "node3",
+                                            "--skip-trial", "--force"]), env=first.env) as run:
             assert run.wait(600) == 0
         for m in (second, third):
             refused(m, "node3", "this member is the kept replica")

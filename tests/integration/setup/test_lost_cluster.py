@@ -7,7 +7,8 @@ import shutil
 import psycopg2
 import pytest
 
-from features.backup_rig import fetched
+from basics import servers
+from features.backup_rig import newer_pgbackrest
 from namespaces.machines import CONFIG, PASSWORD, STATE, Machine, connect, create_application, machines_on_bridge, wait_cluster
 from features.pg_upgrade_rig import programs_of
 from basics.util import give_to_pg_user, wait_until
@@ -113,8 +114,9 @@ def test_settings_rules_and_authority_come_back(work, repository):
 
 
 def test_the_newest_version_of_an_encrypted_repository(work, repository):
+    servers.begin_below(17)
     with machines_on_bridge(work, 5) as (original, after_upgrade, after_back, older, replica):
-        section = f"backup: {{repository: %s, cipher_pass: %s, program: {fetched('pgbackrest', 'usr/bin/pgbackrest')}}}\n"
+        section = f"backup: {{repository: %s, cipher_pass: %s, program: {newer_pgbackrest()}}}\n"
         original.write("/etc/backup.yml", section % (repository, "repo-secret"))
         replica.join(original.init_cluster("--backup", "/etc/backup.yml"))
         create_application(wait_cluster([original, replica]))

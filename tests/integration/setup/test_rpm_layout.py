@@ -3,6 +3,7 @@ import os
 
 import pytest
 
+from basics import servers
 from members.logical_slots import use_postgresql_17
 from namespaces.machines import CONFIG, machines_on_bridge, wait_cluster
 from basics.util import BUILD, PG_USER, pg_bin
@@ -23,6 +24,7 @@ def as_enterprise_linux(m):
 
 
 def test_init_doctor_and_pg_upgrade_find_postgresql(work, monkeypatch):
+    servers.begin_below(17)
     with machines_on_bridge(work, 1) as (m,):
         old = as_enterprise_linux(m)
         m.init_cluster()
@@ -39,6 +41,7 @@ def test_init_doctor_and_pg_upgrade_find_postgresql(work, monkeypatch):
 
 
 def test_adopt_refuses_a_server_that_its_unit_starts_at_boot(work, monkeypatch):
+    servers.begin_below(17)
     with machines_on_bridge(work, 1) as (m,):
         as_enterprise_linux(m)
         use_postgresql_17(monkeypatch)

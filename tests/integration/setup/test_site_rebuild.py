@@ -4,6 +4,7 @@ import os
 
 import pytest
 
+from basics.servers import UPGRADE_MAJOR, begin_below
 from basics.util import give_to_pg_user, wait_until
 from features.pg_upgrade_rig import programs_of
 from namespaces.machines import create_application, insert, machines_on_bridge, wait_cluster
@@ -83,14 +84,15 @@ def test_after_a_restore_and_its_undo(work):
 
 
 def test_after_a_major_upgrade(work):
-    new_bin = programs_of(17)
+    begin_below(UPGRADE_MAJOR)
+    new_bin = programs_of(UPGRADE_MAJOR)
     with machines_on_bridge(work, 3) as (first, *site):
         two_sites(first, site)
         leader, replica = site
         registry = leader.registry()["nodes"].keys()
-        first.ok("pgregentctl", "pg-upgrade", "--to", "17", "--bin-dir", new_bin, "--keep", "none", "--force")
+        first.ok("pgregentctl", "pg-upgrade", "--to", UPGRADE_MAJOR, "--bin-dir", new_bin, "--keep", "none", "--force")
         commit(first, 2, [])
-        wait_status(leader, "it runs PostgreSQL 17", "reinit site2 --from-remote")
+        wait_status(leader, f"it runs PostgreSQL {UPGRADE_MAJOR}", "reinit site2 --from-remote")
         health = json.loads(first.run("pgregentctl", "status", "--format", "json").stdout)["health"]["other_site"]
         assert health["ok"] is False and health["lag_bytes"] is None
 
@@ -98,7 +100,7 @@ def test_after_a_major_upgrade(work):
         replica.power_off()
         wait_until(lambda: len(leader.members()) == 1, 90, "the member key expires", every=1)
         refused = leader.run(*REBUILD)
-        assert refused.returncode == 1 and "PostgreSQL 17 was not found" in refused.stderr and rows(leader) == ["1"]
+        assert refused.returncode == 1 and f"PostgreSQL {UPGRADE_MAJOR} was not found" in refused.stderr and rows(leader) == ["1"]
         replica.power_on()
         for m in site:
             m.ok("sh", "-c", "mount -t tmpfs none /usr/libexec && ln -s %s /usr/libexec/postgresql17" % new_bin)
@@ -141,10 +143,11 @@ def test_a_site_archives_again_after_it_was_built_with_another_version(work):
 
 
 def test_a_site_is_lost_before_its_major_upgrade_is_finished(work):
-    new_bin = programs_of(17)
+    begin_below(UPGRADE_MAJOR)
+    new_bin = programs_of(UPGRADE_MAJOR)
     with machines_on_bridge(work, 2) as (first, second):
         two_sites(first, [second])
-        first.ok("pgregentctl", "pg-upgrade", "--to", "17", "--bin-dir", new_bin, "--keep", "none", "--force")
+        first.ok("pgregentctl", "pg-upgrade", "--to", UPGRADE_MAJOR, "--bin-dir", new_bin, "--keep", "none", "--force")
         commit(first, 2, [])
         first.power_off()
         second.ok("pgregentctl", "promote-cluster", "--force")

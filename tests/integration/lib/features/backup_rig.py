@@ -11,6 +11,7 @@ from collections.abc import Iterator
 
 import pytest
 
+from basics import servers
 from members.cluster import Cluster, Member
 from members.incidents import FastMember, Operator, edit_file, settings
 from basics.util import ROOT, descendants, give_to_pg_user, program, wait_until
@@ -33,6 +34,11 @@ def fetched(name: str, path: str) -> str:
             pytest.skip("%s IS NOT TESTED: %s" % (name, f.read().strip()))
     assert os.path.exists(top + ".ready"), "make build/debs/%s.ready fetches it" % name
     return os.path.join(top, path)
+
+
+def newer_pgbackrest() -> str:
+    """One that reads the version that the tests upgrade to."""
+    return fetched("pgbackrest" if servers.UPGRADE_MAJOR == 17 else "pgbackrest-newest", "usr/bin/pgbackrest")
 
 
 def set_section(m: Member, section: dict | None) -> None:

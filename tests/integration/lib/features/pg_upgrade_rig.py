@@ -6,6 +6,7 @@ import subprocess
 
 import pytest
 
+from basics import servers
 from features import poolers
 from members.cluster import Cluster, Member
 from members.incidents import connect, edit_file
@@ -84,7 +85,9 @@ class PlacedMember(Member):
 
 
 class Upgrade:
-    def __init__(self, base: str, to: int = 17, n: int = 3, member: type = PlacedMember, checksums: bool = True, **cluster) -> None:
+    def __init__(self, base: str, to: int = servers.UPGRADE_MAJOR, n: int = 3, member: type = PlacedMember, checksums: bool = True,
+                 **cluster) -> None:
+        servers.begin_below(to)
         self.to, self.real_bin, self.bin = to, programs_of(to), os.path.join(base, "programs")
         self.old_bin = os.path.dirname(pg_bin("postgres"))
         os.mkdir(self.bin)

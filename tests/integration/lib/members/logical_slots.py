@@ -3,13 +3,16 @@ import os
 
 import pytest
 
+from basics import servers
 from basics.util import ROOT, wait_until
 
 PLUGIN = "test_decoding"
 
 
 def use_postgresql_17(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Failover slots need it."""
+    """Failover slots need it, or a later version."""
+    if servers.major() >= 17:
+        return
     top = os.path.join(ROOT, "build/debs/pg17")
     if os.path.exists(top + ".unavailable"):
         with open(top + ".unavailable") as f:
