@@ -123,7 +123,8 @@ enum err_code etcd_find(struct etcd *e, struct err *err)
 	if (!search(e->program, sizeof(e->program)))
 		return err_set(err, ERR_NOTFOUND, 0,
 			"section raft needs the program etcd (Debian: apt-get install "
-			"etcd-server; RPM: dnf install etcd); it is not in PATH (%s), /usr/bin, "
+			"etcd-server; Enterprise Linux 9: dnf --enablerepo=pgdg-rhel9-extras "
+			"install etcd); it is not in PATH (%s), /usr/bin, "
 			"/usr/local/bin, /opt/etcd",
 			getenv("PATH") != NULL ? getenv("PATH") : "");
 	struct child c = etcd_process((const char *[]){ e->program, "--version", NULL }, 0);

@@ -259,7 +259,7 @@ enum err_code machine_etcd(struct setup *s, struct err *err)
 	if (rc == ERR_NOTFOUND)
 		return err_set(err, rc, 0,
 			"the program etcd is not installed (Debian: apt-get install etcd-server; "
-			"RPM: dnf install etcd)");
+			"Enterprise Linux 9: dnf --enablerepo=pgdg-rhel9-extras install etcd)");
 	if (rc == ERR_OK && etcd_version_is_unsafe(e->version))
 		return err_set(err, ERR_STATE, 0,
 			"etcd %s can lose data in a crash: install 3.5.6 or later as %s",
