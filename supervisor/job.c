@@ -21,7 +21,10 @@
 
 #define CANCEL_ALL_MS 5000 /* grace at the end of the supervisor at most */
 #define DRAIN_MAX     16   /* reads per turn and stream: a chatty job must not hold the loop */
-#define KILL_AGAIN_MS 500  /* a tree that forks faster than it is listed is listed again */
+/* One job_drain() must empty the pipe of a job that has ended, because its error message comes
+ * last. By default a pipe holds 16 pages, which is up to 1 MB on arm64. */
+#define PIPE_BYTES    (DRAIN_MAX / 2 * LIMIT_JOB_OUTPUT)
+#define KILL_AGAIN_MS 500 /* a tree that forks faster than it is listed is listed again */
 
 void jobs_init(struct jobs *j)
 {
@@ -172,6 +175,7 @@ static enum err_code make_streams(struct job *j, int fds[3], int child_ends[2], 
 		if (pipe2(p, O_CLOEXEC) < 0)
 			return err_set(err, ERR_SYS, errno, "pipe");
 		fcntl(p[0], F_SETFL, O_NONBLOCK);
+		fcntl(p[0], F_SETPIPE_SZ, PIPE_BYTES);
 		j->out[i].fd = p[0];
 		child_ends[i] = p[1];
 	}

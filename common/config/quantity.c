@@ -65,6 +65,12 @@ bool duration_parse(const char *text, int64_t *out_ms)
 	return true;
 }
 
+int64_t duration_ms_of(double seconds)
+{
+	double ms = seconds > 0 ? seconds * 1000 : 0;
+	return (int64_t)(ms < VALUE_MAX ? ms : VALUE_MAX);
+}
+
 static bool size_parse(const char *text, double *out_bytes)
 {
 	const char *rest = read_term(text + strspn(text, " "), sizes, out_bytes);

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/config/quantity.h"
 #include "common/core/clock.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
@@ -21,8 +22,8 @@ void cmd_reload(struct ctl *c, const struct args *a)
 	choice_ask_table(c, &ch);
 	choice_confirm(&ch, "reload", NULL);
 	const json_t *lw = json_object_get(ch.v.config, "loop_wait");
-	long long loop_wait =
-		json_is_number(lw) ? (long long)json_number_value(lw) : DEFAULT_LOOP_WAIT_S;
+	long long loop_wait = json_is_number(lw) ? duration_ms_of(json_number_value(lw)) / 1000
+						 : DEFAULT_LOOP_WAIT_S;
 	for (unsigned i = 0; i < ch.count; i++) {
 		struct answer ans;
 		const char *name = member_str(ch.members[i], "name");

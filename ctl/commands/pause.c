@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/config/quantity.h"
 #include "common/config/validate/change.h"
 #include "common/core/clock.h"
 #include "common/ext/json.h"
@@ -87,7 +88,7 @@ static void wait_all(struct ctl *c, const struct view *before, bool paused)
 	const json_t *lw = json_object_get(before->config, "loop_wait");
 	int64_t loop_wait =
 		json_is_number(lw)
-			? (int64_t)json_number_value(lw)
+			? duration_ms_of(json_number_value(lw)) / 1000
 			: source_timing_ms(c, "loop_wait", DEFAULT_LOOP_WAIT_S * 1000) / 1000;
 	int64_t end_ms = clock_boot_ms() + (loop_wait + 1) * 1000;
 	printf("'%s' request sent, waiting until it is recognized by all nodes\n", action);

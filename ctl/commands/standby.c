@@ -2,6 +2,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "common/config/quantity.h"
 #include "common/core/clock.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
@@ -217,8 +218,7 @@ static const json_t *most_advanced(const struct ctl *c, const struct view *v)
 static int64_t timing_ms(const struct ctl *c, const struct view *v, const char *key, int default_s)
 {
 	double seconds = json_number_value(json_object_get(v->config, key));
-	return seconds > 0 ? (int64_t)(seconds * 1000)
-			   : source_timing_ms(c, key, default_s * 1000LL);
+	return seconds > 0 ? duration_ms_of(seconds) : source_timing_ms(c, key, default_s * 1000LL);
 }
 
 /* For how long the cluster has had no leader. Ends the command if that is too long. */

@@ -30,6 +30,7 @@ struct shm_region {
 
 _Static_assert(ATOMIC_LLONG_LOCK_FREE == 2, "scalars must be lock-free between processes");
 
+/* The rounding is part of the layout, which readers check. It need not be the page size. */
 static size_t region_size(unsigned doc_count, size_t doc_max)
 {
 	size_t raw = sizeof(struct shm_region) + 2 * doc_count * doc_max;
@@ -171,6 +172,8 @@ enum err_code shm_doc_read(const struct shm *s, unsigned doc, struct buf *out, i
 			continue;
 		buf_reset(out);
 		buf_add(out, copy_at(r, doc, c), len);
+		/* This pairs with the writer's fence: if a byte of a later write was copied, the
+		 * next load sees a later generation. Only arm64 would show that it is missing. */
 		atomic_thread_fence(memory_order_acquire);
 		/* Copy c is overwritten from generation gen + 2's writer on, which starts after gen
 		 * + 1. */

@@ -25,6 +25,15 @@ def test_job_output_and_status(sup):
     sup.worker.wait(rf"JOB_EVENT job={mid} .* running=0 exit_class={CODE} exit_code=127")
 
 
+def test_the_size_of_a_pipe_does_not_follow_the_page_size(sup):
+    """With pages of 64 kB, the default is more than the supervisor reads when a job ends."""
+    sup.start()
+    mid = sup.worker.do("job", "size", 0, 100, 0, "/usr/bin/python3", "-c", "import fcntl; print(fcntl.fcntl(1, fcntl.F_GETPIPE_SZ))")
+    sup.worker.wait(rf"JOB_EVENT job={mid} .* running=0", 15)
+    sup.worker.do("output", mid)
+    assert sup.worker.wait(rf"JOB_OUTPUT .* job={mid} .*text=(.*)")[1] == "131072|"
+
+
 def test_what_a_script_left_in_the_background_may_write(sup, work):
     """As a callback that waits before it moves an address. Its output stays in the log when the job is forgotten."""
     sup.start()

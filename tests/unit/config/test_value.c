@@ -99,6 +99,15 @@ static void test_quantities(void **state)
 	}
 }
 
+static void test_seconds_of_any_size(void **state)
+{
+	(void)state;
+	assert_int_equal(duration_ms_of(1.5), 1500);
+	assert_int_equal(duration_ms_of(-1e300), 0);
+	assert_in_range(duration_ms_of((double)INT64_MAX), INT32_MAX, INT64_MAX / 1000);
+	assert_in_range(duration_ms_of(1e308), INT32_MAX, INT64_MAX / 1000);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -106,6 +115,7 @@ int main(void)
 		cmocka_unit_test(test_int),
 		cmocka_unit_test(test_real),
 		cmocka_unit_test(test_quantities),
+		cmocka_unit_test(test_seconds_of_any_size),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

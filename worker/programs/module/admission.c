@@ -116,6 +116,9 @@ static bool upstream_has_wal(void)
 static XLogRecPtr end_of_wal(void)
 {
 	uint64 recorded = InvalidXLogRecPtr;
+	/* The flush LSN is valid only once recovery has ended. PostgreSQL 17 reads both without a
+	 * lock, so arm64 could read the LSN before the caller's RecoveryInProgress(). */
+	pg_read_barrier();
 #if PG_VERSION_NUM >= 150000
 	XLogRecPtr flushed = GetFlushRecPtr(NULL);
 #else

@@ -10,6 +10,7 @@
 
 #include "common/config/load/setting.h"
 #include "common/config/params.h"
+#include "common/config/quantity.h"
 #include "common/config/value.h"
 #include "common/core/clock.h"
 #include "common/core/log.h"
@@ -104,7 +105,7 @@ static int64_t start_limit(const struct seq_start *s)
 		return s->timeout_ms;
 	json_t *t = json_object_get(s->p->pg, "pg_ctl_timeout");
 	if (json_is_number(t))
-		return json_number_value(t) > 0 ? (int64_t)(json_number_value(t) * 1000)
+		return json_number_value(t) > 0 ? duration_ms_of(json_number_value(t))
 						: INT64_MAX / 4;
 	return setting_default("postgresql.pg_ctl_timeout") * 1000;
 }
