@@ -130,11 +130,15 @@ enum err_code command_token(struct setup *s, struct err *err)
 		return err->code;
 	if (verb != NULL)
 		return lists ? list_tokens(s, err) : revoke_token(s, which, err);
-	if (token_create(s, true, &token, err) != ERR_OK)
+	struct token parsed;
+	char id[TOKEN_ID_TEXT];
+	if (token_create(s, true, &token, err) != ERR_OK ||
+		token_parse(buf_str(&token), &parsed, err) != ERR_OK)
 		return err->code;
+	token_id(parsed.secret, id);
 	if (s->o.json)
-		print_json(json_pack("{s:s,s:s+,s:I}", "token", buf_str(&token), "command",
-			"pgregent join ", buf_str(&token), "expires_in_s",
+		print_json(json_pack("{s:s,s:s,s:s+,s:I}", "id", id, "token", buf_str(&token),
+			"command", "pgregent join ", buf_str(&token), "expires_in_s",
 			(json_int_t)s->o.expires_s));
 	else
 		printf("pgregent join %s\n", buf_str(&token));
