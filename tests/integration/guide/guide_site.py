@@ -15,6 +15,7 @@ from basics.pki import openssl
 from basics.util import BUILD, ROOT, give_to_pg_user, program, wait_until
 from features.backup_rig import fetched
 from namespaces.booted import NETWORK, OWN_ADDRESS, BootedMachine, booted_machines
+from namespaces.debian import start_main_cluster
 
 MACHINES = {"node1": 11, "node2": 12, "node3": 13, "app": 50, "other": 60}
 CHAT = "chat.example.org"
@@ -97,6 +98,9 @@ class Site:
 
     def install(self, machine: BootedMachine, package: str) -> None:
         """The machines reach no mirror. They have this machine's packages, the programs that are tested, and what make has unpacked."""
+        if package == "postgresql" and machine is self.nodes[0]:
+            # To save time, the other nodes do not get Debian's own cluster. The pages omit what join prints about it.
+            start_main_cluster(machine)
         if package == "./pgregent_*.deb":
             for name in ("pgregent", "pgregentctl"):
                 shutil.copy(program(name), machine.vacated("/usr/bin/" + name))

@@ -73,6 +73,7 @@ static enum err_code create_registry(struct setup *s, const json_t *identity, st
 
 static enum err_code create_node(struct setup *s, struct err *err)
 {
+	debian_services_inspect(s);
 	if (check_machine(s, err) != ERR_OK)
 		return err->code;
 	sizing_choose(s);
@@ -80,7 +81,7 @@ static enum err_code create_node(struct setup *s, struct err *err)
 	if (identity == NULL || create_registry(s, identity, err) != ERR_OK ||
 		node_files_begin(s, identity, err) != ERR_OK ||
 		(s->o.standby_of != NULL && second_site_link(s, identity, err) != ERR_OK) ||
-		node_files_write(s, err) != ERR_OK ||
+		debian_services_stop(s, err) != ERR_OK || node_files_write(s, err) != ERR_OK ||
 		(s->o.adopt && adopt_prepare(s, err) != ERR_OK) ||
 		config_file_write(s, err) != ERR_OK || adopt_reset_moved(s, err) != ERR_OK)
 		return err->code;
@@ -133,6 +134,16 @@ static void print_first_step(const struct setup *s)
 		printf("Create a role and a database with: pgregentctl create-app NAME\n\n");
 }
 
+/* A repeated command must also succeed in a cluster that is stopped, or has no leader just now. */
+static bool is_being_created(struct setup *s, bool repeated)
+{
+	if (s->o.no_start || !first_start_is_short(s) || !service_is_used(s) ||
+		json_object_size(json_object_get(s->registry, "nodes")) > 1)
+		return false;
+	json_auto_t *config = repeated ? dynamic_configuration(s) : NULL;
+	return config == NULL;
+}
+
 enum err_code command_init(struct setup *s, struct err *err)
 {
 	AUTO(buf) token = BUF_INIT(TOKEN_TEXT_MAX);
@@ -161,6 +172,8 @@ enum err_code command_init(struct setup *s, struct err *err)
 		(token.len == 0 && alone ? token_create(s, true, &token, err)
 					 : registry_change(&s->node, s->registry, DCS_PATIENCE_MS,
 						   NULL, NULL, &registry, err)) != ERR_OK)
+		return err->code;
+	if (runs && is_being_created(s, exists) && first_start_await(s, err) != ERR_OK)
 		return err->code;
 	if (token.len > 0)
 		printf("\nRun this on two more machines within %lld min; automatic failover needs "

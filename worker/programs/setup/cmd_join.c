@@ -110,6 +110,7 @@ static enum err_code take_response(struct setup *s, const json_t *response, stru
 static enum err_code create_node(struct setup *s, struct err *err)
 {
 	const struct token *t = &s->token;
+	debian_services_inspect(s);
 	if (machine_identity(s, t->host, err) != ERR_OK || machine_etcd(s, err) != ERR_OK ||
 		machine_hold_ports(s, err) != ERR_OK)
 		return err->code;
@@ -133,7 +134,8 @@ static enum err_code create_node(struct setup *s, struct err *err)
 	sizing_choose(s);
 	json_auto_t *response = join_call(s, identity, "join", NULL, err);
 	if (response == NULL || take_response(s, response, err) != ERR_OK ||
-		node_files_write(s, err) != ERR_OK || config_file_write(s, err) != ERR_OK)
+		debian_services_stop(s, err) != ERR_OK || node_files_write(s, err) != ERR_OK ||
+		config_file_write(s, err) != ERR_OK)
 		return err->code;
 	machine_release_ports(s);
 	printf("Joined the cluster %s as the %s %s at %s. Its configuration: %s\n", s->node.scope,

@@ -167,6 +167,11 @@ bool address_normalize(const char *text, char out[static 46])
 	       !str_eq(out, "0.0.0.0") && !str_eq(out, "::");
 }
 
+bool address_is_localhost(const char *host)
+{
+	return str_eq(host, "127.0.0.1") || str_eq(host, "::1");
+}
+
 static enum err_code given_address(struct setup *s, struct err *err)
 {
 	if (!address_normalize(s->o.address, s->host))
@@ -217,6 +222,8 @@ static enum err_code port_refused(const struct setup *s, int port, struct err *e
 	if (errno != EADDRINUSE)
 		return err_set(
 			err, ERR_SYS, errno, "could not listen on %s port %d", s->host, port);
+	if (port == s->o.port && !s->o.witness && debian_cluster_explains_port(s, err))
+		return err->code;
 	if (port == s->o.port && !s->o.witness)
 		return err_set(err, ERR_CONFLICT, 0,
 			"port %d is in use: stop that server (Debian lists its own with "
@@ -232,13 +239,16 @@ enum err_code machine_hold_ports(struct setup *s, struct err *err)
 	int ports[WIRE_PORTS_MAX];
 	json_auto_t *node = machine_entry(s);
 	unsigned count = wire_ports(node, ports);
+	bool will_be_free = s->unused.cluster_major != 0;
 	for (unsigned i = 0; i < count; i++) {
 		if (s->o.adopt && ports[i] == s->o.port)
+			continue;
+		if (will_be_free && ports[i] == s->o.port && address_is_localhost(s->host))
 			continue;
 		if ((s->held[i] = wire_listen(s->host, ports[i])) < 0)
 			return port_refused(s, ports[i], err);
 	}
-	if (s->o.adopt || s->o.witness || !str_starts(s->listen, "127.0.0.1,"))
+	if (s->o.adopt || s->o.witness || will_be_free || !str_starts(s->listen, "127.0.0.1,"))
 		return ERR_OK;
 	AUTO_FD local = wire_listen("127.0.0.1", s->o.port);
 	return local < 0 && errno == EADDRINUSE ? port_refused(s, s->o.port, err) : ERR_OK;

@@ -4,6 +4,7 @@
 #include <linux/capability.h>
 #include <signal.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/prctl.h>
 #include <sys/stat.h>
@@ -36,7 +37,7 @@ static int systemctl(char *const argv[], int64_t timeout_ms, struct buf *out)
 }
 
 /* In a session of its own, the program cannot type into root's terminal. */
-static bool drop_and_detach(const void *setup)
+bool drop_and_detach(const void *setup)
 {
 	return setsid() >= 0 && drop_to_user(setup);
 }
@@ -50,16 +51,21 @@ int run_as_user(const struct setup *s, char *const argv[], struct buf *out)
 	return run_within(WAIT_FOREVER, &c, out);
 }
 
+static void name_unit(const struct setup *s, char out[static UNIT_MAX])
+{
+	const char *form = s->o.witness			     ? "pgregent-witness.service"
+			   : str_eq(s->instance, "pgregent") ? "pgregent.service"
+							     : "pgregent@%s.service";
+	snprintf(out, UNIT_MAX, form, s->instance);
+}
+
 /* The installed unit that reads this configuration, if systemd runs. ERR_NOTFOUND: there is none.
  */
 static enum err_code find_unit(const struct setup *s, char out[static UNIT_MAX])
 {
 	AUTO(buf) command = BUF_INIT(16384);
 	char wanted[LIMIT_PATH + 2];
-	const char *form = s->o.witness			     ? "pgregent-witness.service"
-			   : str_eq(s->instance, "pgregent") ? "pgregent.service"
-							     : "pgregent@%s.service";
-	snprintf(out, UNIT_MAX, form, s->instance);
+	name_unit(s, out);
 	snprintf(wanted, sizeof(wanted), " %s ", s->config);
 	char *argv[] = { "systemctl", "show", "--property=ExecStart", out, NULL };
 	if (geteuid() != 0 || access("/run/systemd/system", F_OK) != 0)
@@ -100,6 +106,37 @@ static enum err_code sync_units(struct err *err)
 	return dir < 0 || syncfs(dir) == 0
 		       ? ERR_OK
 		       : err_set(err, ERR_SYS, errno, "could not sync /etc/systemd/system");
+}
+
+bool service_is_used(const struct setup *s)
+{
+	char unit[UNIT_MAX];
+	return !s->o.foreground && str_eq(s->user, "postgres") && find_unit(s, unit) == ERR_OK;
+}
+
+int64_t service_pid(const struct setup *s)
+{
+	AUTO(buf) text = BUF_INIT(64);
+	char unit[UNIT_MAX];
+	name_unit(s, unit);
+	char *argv[] = { "systemctl", "show", "--value", "--property=MainPID", unit, NULL };
+	return systemctl(argv, SYSTEMCTL_MS, &text) == 0 ? strtoll(buf_str(&text), NULL, 10) : 0;
+}
+
+bool unit_is_active(const char *unit)
+{
+	char *argv[] = { "systemctl", "--quiet", "is-active", (char *)unit, NULL };
+	return systemctl(argv, SYSTEMCTL_MS, NULL) == 0;
+}
+
+enum err_code unit_turn_off(const char *unit, struct err *err)
+{
+	char *argv[] = { "systemctl", "--quiet", "disable", "--now", (char *)unit, NULL };
+	if (systemctl(argv, SYSTEMCTL_MS, NULL) == 0)
+		return ERR_OK;
+	return err_set(err, ERR_STATE, 0,
+		"could not stop %s: run systemctl disable --now %s, and repeat this command", unit,
+		unit);
 }
 
 enum err_code service_start(const struct setup *s, bool *out_runs, struct err *err)

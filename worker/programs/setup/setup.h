@@ -63,6 +63,11 @@ struct setup {
 	struct node node;		/* scope, the section raft, and the connection to etcd */
 	json_t *tree;			/* the configuration, once it exists */
 	json_t *registry, *authorities; /* this node's copies */
+	/* Debian's own servers that will be stopped, so that their ports count as free. */
+	struct {
+		int cluster_major; /* 0 = none */
+		bool etcd, pgbouncer;
+	} unused;
 };
 
 /* options.c */
@@ -88,6 +93,7 @@ MUST_USE enum err_code machine_check_commit_module(
 json_t *machine_entry(const struct setup *s);
 /* False: the text is no IP address of one machine. */
 bool address_normalize(const char *text, char out[static 46]);
+bool address_is_localhost(const char *host);
 /* "HOST:PORT" in a static buffer. */
 const char *address_text(const char *host, int port);
 
@@ -98,6 +104,20 @@ bool software_has_library(const struct setup *s, const char *name);
 /* parameters: those of the cluster's dynamic configuration; may be NULL. */
 MUST_USE enum err_code software_check_libraries(
 	const struct setup *s, const json_t *parameters, struct err *err);
+
+/* debian_services.c */
+void debian_services_inspect(struct setup *s); /* sets s->unused, and changes nothing */
+MUST_USE enum err_code debian_services_stop(const struct setup *s, struct err *err);
+
+/* debian_cluster.c: the same for PostgreSQL. */
+void debian_cluster_inspect(struct setup *s);
+MUST_USE enum err_code debian_cluster_stop(const struct setup *s, struct err *err);
+/* If a cluster of Debian keeps --port, sets an error with the command that stops it. */
+bool debian_cluster_explains_port(const struct setup *s, struct err *err);
+
+/* first_start.c */
+bool first_start_is_short(const struct setup *s);
+MUST_USE enum err_code first_start_await(const struct setup *s, struct err *err);
 
 /* rpm_layout.c */
 /* The directory below which this system keeps the data directories of the programs in bin_dir. */
@@ -216,6 +236,12 @@ MUST_USE enum err_code authority_match(const struct setup *s, struct err *err);
 /* Runs a program that has a time limit of its own as PostgreSQL's user. Returns its exit status, or
  * -1. out: NULL, or its standard output. */
 int run_as_user(const struct setup *s, char *const argv[], struct buf *out);
+bool drop_and_detach(const void *setup); /* the `prepare` of such a child */
+/* Whether a unit of systemd runs this node's agent, or will. */
+bool service_is_used(const struct setup *s);
+int64_t service_pid(const struct setup *s); /* 0 = none */
+bool unit_is_active(const char *unit);
+MUST_USE enum err_code unit_turn_off(const char *unit, struct err *err); /* now and at boot */
 /* Starts the unit that reads this configuration. *out_runs: an agent runs afterwards. */
 MUST_USE enum err_code service_start(const struct setup *s, bool *out_runs, struct err *err);
 /* Without a unit: executes the agent, unless --no-start was given. */

@@ -147,11 +147,14 @@ static enum err_code check_pooler(const struct setup *s, const json_t *settings,
 	bool runs = json_object_get(s->tree, "pooler") != NULL;
 	for (unsigned i = 0; !runs && i < ARRAY_LEN(keys); i++) {
 		int port = (int)json_path_int(settings, keys[i]);
+		bool will_be_free = s->unused.pgbouncer && port == POOLER_PORT;
+		if (will_be_free && address_is_localhost(s->host))
+			continue;
 		AUTO_FD own = port != 0 ? wire_listen(s->host, port) : -1;
 		bool in_use = port != 0 && own < 0 && errno == EADDRINUSE;
 		/* Debian's own service listens there, and the pooler of a virtual IP everywhere. */
-		if (port != 0 && !in_use && json_object_get(settings, "vip") != NULL &&
-			!str_starts(s->host, "127.")) {
+		if (port != 0 && !in_use && !will_be_free &&
+			json_object_get(settings, "vip") != NULL && !str_starts(s->host, "127.")) {
 			AUTO_FD local = wire_listen("127.0.0.1", port);
 			in_use = local < 0 && errno == EADDRINUSE;
 		}
