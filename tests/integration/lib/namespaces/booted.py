@@ -21,7 +21,8 @@ ENVIRONMENT = ["PATH=/usr/sbin:/usr/bin", "HOME=/root", "LANG=C.UTF-8", "TERM=du
 BOOT_UNITS = ("systemd-journald.service", "systemd-journal-flush.service", "systemd-tmpfiles-setup.service")
 # What this machine has there belongs to its own servers.
 EMPTIED = ("etc/pgregent", "etc/postgresql", "var/lib/pgregent", "var/lib/postgresql", "var/log/journal", "etc/fstab", "etc/resolv.conf",
-           "var/lib/etcd/*", "etc/localtime", "etc/init.d", "etc/systemd/system", "usr/lib/systemd/system-generators", "usr/lib/systemd/system/*.wants")
+           "var/lib/etcd/*", "etc/localtime", "etc/init.d", "etc/systemd/system", "usr/lib/systemd/system-generators",
+           "usr/lib/systemd/system/*.wants")
 BOOT = """echo $$ >{group}/cgroup.procs; echo; read -r _
 ip address add {address}/24 dev eth0; ip link set eth0 up
 {binds}
