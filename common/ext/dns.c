@@ -1,6 +1,8 @@
 /* Names to addresses by c-ares. See dns.h. */
 #include "common/ext/dns.h"
 
+/* The successors of the deprecated functions are missing in Debian 12 and Enterprise Linux 9. */
+#define CARES_NO_DEPRECATED
 #include <ares.h>
 #include <stdlib.h>
 #include <string.h>
