@@ -11,6 +11,7 @@
 #include "common/core/utf8.h"
 #include "common/dcs/decode_parts.h"
 #include "common/dcs/groups.h"
+#include "common/dcs/history_key.h"
 #include "common/dcs/operation_key.h"
 #include "common/dcs/pg_upgrade_key.h"
 #include "common/dcs/restore_key.h"
@@ -306,47 +307,6 @@ static void decode_sync(struct cluster *c, const struct dcs_kv *kv)
 		qsort(c->sync_voters, c->sync_voter_count, sizeof(*c->sync_voters), by_name);
 }
 
-static bool decode_history_row(const json_t *row, struct history_row *out)
-{
-	const json_t *tli = json_array_get(row, 0), *lsn = json_array_get(row, 1);
-	if (!json_is_integer(tli) || !json_is_integer(lsn))
-		return false;
-	/* A timeline ID has 32 bits, and the readers of a row add to it. */
-	if (json_integer_value(tli) < 0 || json_integer_value(tli) > UINT32_MAX)
-		return false;
-	memset(out, 0, sizeof(*out));
-	out->timeline = json_integer_value(tli);
-	out->lsn = decode_lsn(lsn);
-	str_copy_or_empty(
-		out->reason, sizeof(out->reason), json_string_value(json_array_get(row, 2)));
-	str_copy_or_empty(out->time, sizeof(out->time), json_string_value(json_array_get(row, 3)));
-	str_copy_or_empty(out->new_leader, sizeof(out->new_leader),
-		json_string_value(json_array_get(row, 4)));
-	return true;
-}
-
-static void decode_history(struct cluster *c, const struct dcs_kv *kv)
-{
-	struct err err;
-	c->history_present = true;
-	json_auto_t *v = json_read(kv->value, kv->value_len, &err);
-	if (!json_is_array(v))
-		return;
-	size_t n = json_array_size(v);
-	size_t first = n > LIMIT_HISTORY ? n - LIMIT_HISTORY : 0;
-	c->history = calloc(n - first + 1, sizeof(*c->history));
-	if (c->history == NULL)
-		return;
-	for (size_t i = first; i < n; i++) {
-		if (!decode_history_row(json_array_get(v, i), &c->history[c->history_count++])) {
-			c->history_count = 0;
-			return;
-		}
-	}
-	c->history_valid = true;
-	c->history_json = strdup(kv->value);
-}
-
 static void decode_failsafe(struct cluster *c, const struct dcs_kv *kv)
 {
 	struct err err;
@@ -458,7 +418,7 @@ static bool was_understood(const struct cluster *c, const struct dcs_kv *stored)
 	return !str_eq(stored->key, "failsafe") || c->failsafe_present;
 }
 
-static void decode_one(struct cluster *c, const struct dcs_kv *stored)
+static void decode_one(struct cluster *c, const struct dcs_kv *stored, struct history_cache *cache)
 {
 	const struct dcs_kv cut = within_limit(stored), *kv = &cut;
 	const char *k = kv->key;
@@ -479,7 +439,7 @@ static void decode_one(struct cluster *c, const struct dcs_kv *stored)
 	else if (strcmp(k, "sync") == 0)
 		decode_sync(c, kv);
 	else if (strcmp(k, "history") == 0)
-		decode_history(c, kv);
+		decode_history(c, kv, cache);
 	else if (strcmp(k, "failsafe") == 0)
 		decode_failsafe(c, kv);
 	else if (strcmp(k, "pg_upgrade") == 0)
@@ -525,8 +485,8 @@ static void decode_members(struct cluster *c, const struct dcs_kv *kvs, unsigned
 	}
 }
 
-struct cluster *decode_keys(
-	const struct dcs_kv *kvs, unsigned count, int64_t revision, int64_t read_at_ms)
+static struct cluster *decode_own_keys(const struct dcs_kv *kvs, unsigned count, int64_t revision,
+	int64_t read_at_ms, struct history_cache *cache)
 {
 	struct cluster *c = cluster_new();
 	if (c == NULL)
@@ -542,7 +502,7 @@ struct cluster *decode_keys(
 	c->revision = c->whole_to = revision;
 	c->read_at_ms = read_at_ms;
 	for (unsigned i = 0; i < count; i++)
-		decode_one(c, &kvs[i]);
+		decode_one(c, &kvs[i], cache);
 	decode_members(c, kvs, count);
 	for (unsigned i = 0; i < count; i++) {
 		if (strcmp(kvs[i].key, "optime/leader") == 0 && kvs[i].value_len <= LIMIT_DCS_VALUE)
@@ -552,10 +512,22 @@ struct cluster *decode_keys(
 	return c;
 }
 
+struct cluster *decode_keys(
+	const struct dcs_kv *kvs, unsigned count, int64_t revision, int64_t read_at_ms)
+{
+	return decode_own_keys(kvs, count, revision, read_at_ms, NULL);
+}
+
 struct cluster *decode_cluster(
 	const struct dcs_kv *kvs, unsigned count, int64_t revision, int64_t read_at_ms)
 {
-	struct cluster *c = decode_keys(kvs, count, revision, read_at_ms);
+	return decode_cluster_cached(kvs, count, revision, read_at_ms, NULL);
+}
+
+struct cluster *decode_cluster_cached(const struct dcs_kv *kvs, unsigned count, int64_t revision,
+	int64_t read_at_ms, struct history_cache *cache)
+{
+	struct cluster *c = decode_own_keys(kvs, count, revision, read_at_ms, cache);
 	if (c == NULL || decode_groups(c, kvs, count))
 		return c;
 	cluster_free(c);

@@ -15,9 +15,19 @@ struct dcs_kv {
 	char session[48]; /* lease or session; "" = none */
 };
 
+/* The last /history that was parsed. That key grows with each promotion, and each change of another
+ * key makes a new snapshot. Its owner frees it with history_cache_done(). */
+struct history_cache {
+	char *json;
+	struct history_row *rows;
+	unsigned count;
+};
+
 /* Borrowed keys in any order; NULL without memory. */
 struct cluster *decode_cluster(
 	const struct dcs_kv *kvs, unsigned count, int64_t revision, int64_t read_at_ms);
+struct cluster *decode_cluster_cached(const struct dcs_kv *kvs, unsigned count, int64_t revision,
+	int64_t read_at_ms, struct history_cache *cache);
 /* The same without the Citus groups below the keys. */
 struct cluster *decode_keys(
 	const struct dcs_kv *kvs, unsigned count, int64_t revision, int64_t read_at_ms);

@@ -6,6 +6,7 @@
 
 #include "common/core/clock.h"
 #include "common/core/str.h"
+#include "common/dcs/history_key.h"
 
 static void drop(struct dcs_kv *kv)
 {
@@ -114,7 +115,8 @@ void view_publish(struct dcs_view *v)
 {
 	if (!v->current || v->fn == NULL)
 		return;
-	struct cluster *c = decode_cluster(v->kvs, v->count, v->revision, clock_boot_ms());
+	struct cluster *c =
+		decode_cluster_cached(v->kvs, v->count, v->revision, clock_boot_ms(), &v->history);
 	if (c == NULL)
 		return;
 	/* What we wrote ourselves says nothing of what others wrote before it, nor of what is on
@@ -153,6 +155,7 @@ void view_lost(struct dcs_view *v)
 void view_done(struct dcs_view *v)
 {
 	dcs_kvs_free(v->kvs, v->count);
+	history_cache_done(&v->history);
 	v->kvs = NULL;
 	v->count = v->cap = 0;
 }

@@ -15,6 +15,7 @@ struct dcs_view {
 	int64_t written;  /* ... of a write of our own that is newer */
 	int64_t seen_leader, seen_config, seen_status, seen_failover, seen_sync;
 	uint64_t seen_members;
+	struct history_cache history;
 };
 
 const struct dcs_kv *view_peek(const struct dcs_view *v, const char *key);

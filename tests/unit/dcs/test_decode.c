@@ -10,6 +10,7 @@
 #include "common/core/buf.h"
 #include "common/core/rng.h"
 #include "common/dcs/decode.h"
+#include "common/dcs/history_key.h"
 
 static struct cluster *one(const char *key, const char *value)
 {
@@ -348,6 +349,40 @@ static void test_history(void **state)
 	}
 }
 
+static unsigned json_allocations;
+
+static void *counting_malloc(size_t bytes)
+{
+	json_allocations++;
+	return malloc(bytes);
+}
+
+/* All values have the same version, as they can after a restore of the DCS. */
+static void test_history_is_parsed_once(void **state)
+{
+	(void)state;
+	static const struct {
+		char *value;
+		bool parsed;
+		int64_t timeline;
+	} rows[] = { { "[[1,10]]", true, 2 }, { "[[1,10]]", false, 2 }, { "[[4,10]]", true, 5 },
+		{ "[[4]]", true, 0 }, { "[[4]]", true, 0 }, { "[[4,10]]", false, 5 },
+		{ "[]", true, 1 }, { "[]", false, 1 } };
+	AUTO(history_cache) cache = { .json = NULL };
+	json_set_alloc_funcs(counting_malloc, free);
+	for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
+		struct dcs_kv kv = { "history", rows[i].value, strlen(rows[i].value), 7, "" };
+		json_allocations = 0;
+		struct cluster *c = decode_cluster_cached(&kv, 1, 9, 1000, &cache);
+		assert_int_equal(json_allocations > 0, rows[i].parsed);
+		assert_int_equal(cluster_timeline(c), rows[i].timeline);
+		if (c->history_valid)
+			assert_string_equal(c->history_json, rows[i].value);
+		cluster_free(c);
+	}
+	json_set_alloc_funcs(malloc, free);
+}
+
 static void test_config_and_failsafe(void **state)
 {
 	(void)state;
@@ -439,6 +474,7 @@ int main(void)
 		cmocka_unit_test(test_sync),
 		cmocka_unit_test(test_lists_over_the_limits),
 		cmocka_unit_test(test_history),
+		cmocka_unit_test(test_history_is_parsed_once),
 		cmocka_unit_test(test_config_and_failsafe),
 		cmocka_unit_test(test_same),
 		cmocka_unit_test(test_garbage),
