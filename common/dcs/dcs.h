@@ -8,7 +8,8 @@
  * - DCS_CONFLICT is proof: a condition did not hold. What the server cannot say is DCS_UNKNOWN.
  * - The leader key is held by a session, or by its own record where a store has no sessions. Its
  *   value proves nothing: a late request of a dead process would match it.
- * - A renewal counts from when it was sent, for as long as the store promises.
+ * - A renewal counts from when it was sent, for as long as the store promises. It may take twice
+ *   its budget if the store has responded to its keepalive.
  * - The callback of an operation is called exactly once, from the loop.
  *
  * What whoever uses a store must not assume, because some store does not have it:

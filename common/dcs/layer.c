@@ -353,6 +353,10 @@ static void send_leader(struct dcs_task *t)
 		t->moving = true;
 		send_write(t, &put, l->leader_lease);
 	} else {
+		/* This does not lengthen the lease, which counts from before the keepalive. */
+		if (l->transport->prove_has_own_time && t->op.kind == DCS_RENEW &&
+			t->keep_budget_ms > 0)
+			way.deadline_ms = clock_boot_ms() + t->keep_budget_ms;
 		l->transport->prove(l, t->lease, &way);
 	}
 }

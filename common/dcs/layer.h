@@ -52,6 +52,10 @@ struct dcs_transport {
 	/* No transaction covers the leader key and another one: guard is given for the leader key
 	 * alone, and other keys are written as leader at the version that is known. */
 	bool no_txn;
+	/* keep and prove may each need a TLS handshake, and prove only reads. In a renewal, prove
+	 * then gets as much time as keep had. A dead endpoint fails at keep, so it costs no more.
+	 */
+	bool prove_has_own_time;
 	/* With no_txn: the leader key and this one lie in one object, so that guard counts for it,
 	 * too. NULL: there is none. */
 	bool (*with_leader)(const char *key);
@@ -116,6 +120,7 @@ struct dcs_task {
 	int64_t sent_at_ms;	       /* of the keepalive that counts */
 	int64_t granted_ttl_ms, reign; /* as that answer had them */
 	char lease[DCS_LEASE];	       /* that the operation used */
+	int64_t keep_budget_ms;	       /* the time that the keepalive had; 0 = none was sent */
 	int endpoint;
 	bool retried;
 	bool moving, moved; /* RENEW after a change of ttl: the key moves to the new lease */

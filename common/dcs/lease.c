@@ -177,6 +177,7 @@ void lease_keep(struct dcs_task *t)
 	if (t->op.kind == DCS_RENEW || t->op.kind == DCS_ADOPT)
 		t->endpoint = l->transport->route(l, t->op.other_endpoint);
 	struct dcs_way way = task_way(t, on_kept);
+	t->keep_budget_ms = way.deadline_ms - clock_boot_ms();
 	l->transport->keep(l, t->lease, &way);
 }
 

@@ -266,3 +266,19 @@ def test_member_list_for_administrators(etcd, tool, gate):  # noqa: F811
     util.wait_until(kept_alive, 30, "the lease is kept alive four times")
     assert len([p for p in g.asked if p.endswith("/member/list")]) == 1
     says(a, "INFO: dcstool: this user may not list etcd's members")
+
+
+def test_each_request_of_a_renewal_has_time_for_a_handshake(etcd, tool, world):
+    delays_s = {}
+    gate = Gate(etcd, lambda path, body: time.sleep(delays_s.get(path, 0)))
+    world(gate)
+    a = tool({"host": f"127.0.0.1:{gate.port}", "use_proxies": True}, ttl=60000)
+    assert a.op("acquire")["outcome"] == "ok"
+    delays_s.update({"/v3/lease/keepalive": 1, "/v3/kv/range": 1})
+    renewed = a.op("renew other budget=1900")
+    assert renewed["outcome"] == "ok", renewed
+    assert renewed["took"] - renewed["sent_after"] >= 2000, "the lease counts from before the keepalive"
+    for late in list(delays_s):
+        delays_s.clear()
+        delays_s[late] = 3
+        assert a.op("renew other budget=1900")["outcome"] == "unknown", "no request has more time than the budget"

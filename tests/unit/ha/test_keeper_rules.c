@@ -167,6 +167,22 @@ static void test_repeats(void **state)
 	assert_in_range(o.repeats, 55, 60);
 }
 
+static void test_slow_repeats_leave_room(void **state)
+{
+	(void)state;
+	struct fix f;
+	struct open_sends o = { .repeats = 0 };
+	held(&f);
+	for (int64_t now = 12000; now < 24000; now = keeper_next_ms(&f.k, now)) {
+		step(&f, now,
+			(struct keeper_event){
+				.kind = KEEPER_VERDICT, .verdict = VERDICT_HOLD, .at_ms = now });
+		note_send(&f, &o, now);
+	}
+	assert_int_equal(o.repeats, 7);
+	assert_int_equal(o.usual, 2);
+}
+
 /* A repeat of the adoption that comes too late says nothing against the first one. */
 static void test_repeated_adoption(void **state)
 {
@@ -736,6 +752,7 @@ int main(void)
 		cmocka_unit_test(test_renew),
 		cmocka_unit_test(test_repeat_of_a_busy_worker),
 		cmocka_unit_test(test_repeats),
+		cmocka_unit_test(test_slow_repeats_leave_room),
 		cmocka_unit_test(test_repeated_adoption),
 		cmocka_unit_test(test_unknown_and_lost),
 		cmocka_unit_test(test_release_order),

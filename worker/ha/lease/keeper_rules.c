@@ -198,7 +198,7 @@ static void renew(struct keeper *k, struct keeper_plan *plan, bool other, int64_
 	}
 	if (!other)
 		k->renew_at_ms = now_ms + keeper_renew_interval_ms(k);
-	if (k->open >= KEEPER_OPEN_MAX)
+	if (k->open >= KEEPER_OPEN_MAX - (other ? KEEPER_OPEN_REGULAR : 0))
 		return;
 	k->open++;
 	if (!k->unanswered_since_ms)

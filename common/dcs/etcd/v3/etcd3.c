@@ -71,7 +71,8 @@ static void read_view(struct etcd3 *e, const json_t *body, struct dcs_said *said
 	struct dcs_kv *kvs = NULL;
 	int n = etcd_read_kvs(e, body, &kvs);
 	if (n >= 0)
-		said->cluster = decode_cluster(kvs, (unsigned)n, said->version, said->sent_at_ms);
+		said->cluster = decode_cluster_cached(
+			kvs, (unsigned)n, said->version, said->sent_at_ms, &e->l.view.history);
 	dcs_kvs_free(kvs, n < 0 ? 0 : (unsigned)n);
 	if (said->cluster == NULL) {
 		said->reply = DCS_REPLY_UNKNOWN;
@@ -262,6 +263,7 @@ static void drop(struct dcs_layer *l)
 
 const struct dcs_transport etcd3_transport = {
 	.word = "etcd",
+	.prove_has_own_time = true,
 	.grant = grant,
 	.keep = keep,
 	.write = write_key,
