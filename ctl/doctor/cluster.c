@@ -51,6 +51,8 @@ static void take_response(
 				json_pack("{s:I,s:I}", "min",
 					(json_int_t)(responded_us - a->wall_us), "max",
 					(json_int_t)(received_us - sent_us)));
+		json_object_set(json_object_get(d->doc, "round_trips_us"), name,
+			json_object_get(doc, "round_trips_us"));
 		json_object_set(d->responses, name, doc);
 	}
 }
@@ -261,4 +263,5 @@ void doctor_check_cluster(struct doctor *d)
 		checks_found(
 			d->doc, FINDING_MAXIMUM_LAG_ZERO, NULL, "maximum_lag_on_failover is 0");
 	check_replicas(d, synchronous);
+	doctor_check_fences(d);
 }

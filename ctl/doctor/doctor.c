@@ -41,6 +41,7 @@ void doctor_run(struct doctor *d, struct ctl *c, const char *scope)
 	};
 	if (d->doc == NULL || d->responses == NULL)
 		fail("out of memory");
+	json_object_set_new(d->doc, "round_trips_us", json_object());
 	d->status = gather_try_status(c, scope, &error);
 	if (d->status != NULL) {
 		d->scope = json_path_str(d->status, "scope");
@@ -147,6 +148,30 @@ static void print_not_checked(const json_t *rows)
 	printf("\n");
 }
 
+static void print_round_trips(json_t *by_member)
+{
+	const char *from, *to;
+	json_t *row, *time_us;
+	if (json_object_size(by_member) == 0)
+		return;
+	text_print(COLOUR_BOLD, "Round trips:");
+	printf("\n");
+	json_object_foreach(by_member, from, row)
+	{
+		AUTO(buf) line = BUF_INIT(LINE_BYTES);
+		const char *separator = ":";
+		buf_adds(&line, from);
+		json_object_foreach(row, to, time_us)
+		{
+			double ms = json_number_value(time_us) / 1000;
+			buf_addf(&line, "%s %.*f ms to %s", separator, ms < 10 ? 2 : 0, ms, to);
+			separator = ",";
+		}
+		text_paragraph(COLOUR_NONE, "", 2, buf_str(&line));
+	}
+	printf("\n");
+}
+
 static void print_summary(const struct doctor *d, const unsigned counts[static 3])
 {
 	AUTO(buf) line = BUF_INIT(LINE_BYTES);
@@ -172,6 +197,7 @@ void cmd_doctor(struct ctl *c, const struct args *a)
 		return;
 	}
 	print_findings(findings);
+	print_round_trips(json_object_get(d.doc, "round_trips_us"));
 	print_not_checked(json_object_get(d.doc, "not_checked"));
 	print_summary(&d, counts);
 }

@@ -29,6 +29,9 @@ void doctor_done(struct doctor *d);
 void doctor_ask_members(struct doctor *d);
 void doctor_check_cluster(struct doctor *d);
 
+/* fences.c: this needs d->status. */
+void doctor_check_fences(struct doctor *d);
+
 /* node.c */
 void doctor_find_node(struct doctor *d);
 /* A relative name starts from the agent's working directory. False: NULL, empty or too long. */

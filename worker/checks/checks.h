@@ -57,6 +57,9 @@ void checks_probe_ended(struct check_probe *probe);
 const char *checks_probe_label(const struct check_probe *probe, char out[static LIMIT_URL + 40]);
 void checks_probe_begin(struct check_probe *probe, int64_t deadline_ms);
 
+/* round_trip.c. The probe has just got a result from another member's PostgreSQL. */
+void checks_note_round_trip(const struct check_probe *probe);
+
 /* pooler.c */
 void checks_of_pooler(struct checks *ck, json_t *result); /* of checks_settings_query */
 

@@ -128,6 +128,8 @@ static void on_result(struct pgc *c, enum pgc_failure f, PGresult *res, const ch
 	} else if (probe->kind == CHECK_REWIND && str_eq(value, "f")) {
 		checks_found(ck->doc, FINDING_REWIND_NOT_PERMITTED, ck->g->welcome.name,
 			"the rewind user may not read files on %s", probe->member);
+	} else if (probe->kind == CHECK_REPLICATION) {
+		checks_note_round_trip(probe);
 	}
 	checks_probe_ended(probe);
 }

@@ -18,6 +18,7 @@ from members.cluster import Cluster, Member
 from members.ctl_rig import Ctl
 from doubles.mocks import Mock
 from basics.pki import openssl
+from dcs_servers import stores
 from dcs_servers.store_raft import PASSWORD as RAFT_PASSWORD, Votes
 from basics.util import give_to_pg_user, remove_tree, wait_until
 
@@ -314,6 +315,40 @@ def test_the_report_has_everything_but_the_secrets(cluster, work):
         r = Ctl(cluster).run("report", "-o", target)
         assert r.returncode == 1 and why in r.stderr
     assert before == (sorted(os.listdir(work)), os.stat(work + "/0.tar"))
+
+
+def test_round_trips(cluster):
+    everyone = {m.name for m in cluster.members}
+    trips = healthy(cluster)["round_trips_us"]
+    assert {name: set(row) for name, row in trips.items()} == {name: everyone - {name} for name in everyone}
+    assert all(time_us > 0 for row in trips.values() for time_us in row.values())
+    assert b" ms to n1" in on_node(cluster, cluster.members[0], "doctor").stdout.split(b"Round trips:")[1]
+
+
+def test_repeated_fences_bring_a_longer_ttl(work):
+    c = Cluster(work, n=1, store=stores.new(work, "etcd3"), ttl=8)
+    try:
+        (n0,) = c.start().members
+        # Without the DCS the worker demotes the primary, and without the worker the supervisor kills it.
+        for frozen in (lambda: [c.store.proc.proc.pid], lambda: [c.store.proc.proc.pid, n0.helper("worker")]):
+            assert "repeated_fences" not in names(doctor(c))
+            postmaster, pids = n0.postmaster(), frozen()
+            for pid in pids:
+                os.kill(pid, signal.SIGSTOP)
+            wait_until(lambda: not os.path.exists(f"/proc/{postmaster}"), BOUND, "the primary stops")
+            for pid in pids:
+                with contextlib.suppress(ProcessLookupError):
+                    os.kill(pid, signal.SIGCONT)
+            c.wait_leader(BOUND)
+        advice = ("repeated_fences", None, "2 times in the last 24 hours with ttl 8; the recommended ttl is 16")
+        finds(c, advice)
+        Ctl(c).ok("edit-config", "--force", "-s", "member_slots_ttl=600")
+        wait_until(lambda: "member_slots_ttl" in n0.status("/pgregent/events")[1], BOUND, "the change is recorded")
+        finds(c, advice)
+        Ctl(c).ok("edit-config", "--force", "-s", "ttl=16")
+        wait_for(c, lambda doc: "repeated_fences" not in names(doc))
+    finally:
+        c.stop()
 
 
 def test_embedded_etcd_and_an_outage_of_everything(work):
