@@ -8,7 +8,7 @@ VERSION  := 0.4.0
 PREFIX   ?= /usr/local
 DESTDIR  ?=
 CC       ?= gcc
-PKG      := pkg-config
+PKG      := $(or $(PKG_CONFIG),pkg-config)
 PACKAGES := jansson yaml-0.1 libcurl libcares libpq libmicrohttpd gnutls hogweed nettle libcap
 SAN      ?= 0
 
@@ -97,7 +97,7 @@ define archive
 $(1)_A := $(B)/lib$(1).a
 $(B)/lib$(1).a: $$(call obj,$$($(1)_SRC))
 	@rm -f $$@
-	@ar rcsTP $$@ $$(filter %.o,$$^)
+	@$(AR) rcsTP $$@ $$(filter %.o,$$^)
 endef
 $(foreach n,CORE EXT MODEL CONFIG STATUS DCS HA FILES WORKER FENCE SUP API ETCD SETUP VIP HEARTBEAT STEP PGUP BACKUP CTL,$(eval $(call archive,$(n))))
 
@@ -191,8 +191,10 @@ SYSCONFDIR ?= /etc
 UNITDIR    ?= $(PREFIX)/lib/systemd/system
 ZSHDIR     ?= $(PREFIX)/share/zsh/site-functions
 COMPAT     ?= 0
-install: install-programs $(B)/man/pgregent.8 ## programs, units and manual, below PREFIX
-	@DESTDIR=$(DESTDIR) PREFIX=$(PREFIX) SYSCONFDIR=$(SYSCONFDIR) UNITDIR=$(UNITDIR) ZSHDIR=$(ZSHDIR) COMPAT=$(COMPAT) conf/packaging/install.sh $(B)/man
+# A cross build cannot run its programs, so it needs the man pages of a native build.
+MAN_PAGES  ?= $(B)/man
+install: install-programs $(MAN_PAGES)/pgregent.8 ## programs, units and manual, below PREFIX
+	@DESTDIR=$(DESTDIR) PREFIX=$(PREFIX) SYSCONFDIR=$(SYSCONFDIR) UNITDIR=$(UNITDIR) ZSHDIR=$(ZSHDIR) COMPAT=$(COMPAT) conf/packaging/install.sh $(MAN_PAGES)
 
 # The server module of protect_commits is built for one major version of PostgreSQL.
 PG_CONFIG  ?= pg_config
@@ -214,6 +216,9 @@ deb-module: ## the Debian package of the server module, in build/deb-module; PG_
 rpm: ## RPM packages, in build/rpm; BUILT=DIR packages the programs that DIR already has
 	@ZOOKEEPER=$(ZOOKEEPER) BUILT=$(BUILT) conf/packaging/rpm/build.sh $(VERSION)
 
+release: ## a signed apt repository for Debian 12 and 13 on amd64 and arm64, in build/repository; as root; KEY=ID
+	@conf/packaging/release/build.sh $(VERSION) build/repository
+
 dist: ## the source of the last commit, as build/pgregent-VERSION.tar.gz
 	@git diff --quiet HEAD || { echo "make dist needs a git checkout without uncommitted changes" >&2; exit 1; }
 	@mkdir -p build
@@ -232,7 +237,7 @@ help: ## this list
 	@awk '/^## / {printf "%s%s\n", n++ ? "\n" : "", substr($$0, 4)} /^[a-z-]+:.* ## / {what = $$0; sub(/.* ## /, "", what); \
 		sub(/:.*/, ""); printf "  %-24s%s\n", $$0, what}' $(filter-out %.d,$(MAKEFILE_LIST))
 
-.PHONY: all demo install install-programs module install-module deb deb-module rpm dist site clean help packages
+.PHONY: all demo install install-programs module install-module deb deb-module rpm release dist site clean help packages
 
 # The container image and the Debian package are built from a tree without tests.
 -include tests/tests.mk
