@@ -217,21 +217,39 @@ struct path restore_setting(const struct restore *plan, bool to_end)
 	return path_of("recovery_target_lsn=%s", text);
 }
 
+/* Copying the files can take hours. For the target latest, the WAL of those hours would otherwise
+ * be replayed while writes are paused. Only the primary goes further than the plan, because only it
+ * is sure to have each tablespace that this WAL creates. */
+static struct path setting_after_copy(const struct repo *repo, const struct restore *r)
+{
+	struct restore plan = *r;
+	if (str_eq(r->target, "latest") && !r->timeline_fixed &&
+		json_is_true(json_object_get(repo->j->request, "primary")) &&
+		request_number(repo->j, "timeline") == r->timeline) {
+		uint64_t from =
+			r->replay_to != 0 ? r->replay_to : plan_find(repo, r->backup).stop_lsn;
+		uint64_t last = repo_last_segment(repo, r->timeline).lsn;
+		if (last > from && repo_first_missing(repo, r->timeline,
+					   from - from % repo->segment_size, last) == last)
+			plan.replay_to = last;
+	}
+	return restore_setting(&plan, false);
+}
+
 static json_t *restore_copy(struct job *j, const struct restore *r)
 {
 	struct repo repo;
 	struct stop stop;
-	struct path setting = restore_setting(r, false);
-	struct replay replay = { .repo = &repo,
-		.dir = j->other.s,
-		.timeline = r->timeline,
-		.stop = &stop,
-		.setting = setting.s };
+	struct replay replay = {
+		.repo = &repo, .dir = j->other.s, .timeline = r->timeline, .stop = &stop
+	};
 	close(step_lock(j, "expire"));
 	repo_need(j, &repo);
 	check_member(&repo, r);
 	plan_guard_room(j);
 	copies_restore(&repo, r->backup, "new");
+	struct path setting = setting_after_copy(&repo, r);
+	replay.setting = setting.s;
 	stop_find(&repo, r, j->other.s, &stop);
 	stop_check_tablespaces(&repo, r, j->other.s, &stop);
 	replay_run(j, &replay);
