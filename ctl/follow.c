@@ -4,6 +4,7 @@
 #include "common/core/clock.h"
 #include "common/status/catalogue.h"
 #include "ctl/backup/backup.h"
+#include "ctl/explain/bar.h"
 #include "ctl/explain/text.h"
 #include "ctl/groups.h"
 #include "ctl/terminal/interrupt.h"
@@ -93,13 +94,17 @@ bool follow_until(
 	struct follower *f, enum follow_step (*judge)(void *goal, int64_t unchanged_ms), void *goal)
 {
 	int64_t changed_ms = clock_boot_ms(), alive_ms = changed_ms;
+	enum follow_step step = FOLLOW_WAITS;
+	for (size_t i = 0; i < json_array_size(members(f)); i++)
+		bar_watch(f->c, json_array_get(members(f), i));
 	while (!interrupt_pending()) {
 		(void)fflush(stdout);
-		enum follow_step step =
-			follow_read(f) ? judge(goal, clock_boot_ms() - changed_ms) : FOLLOW_WAITS;
+		bool known = follow_read(f);
+		bar_hide(true);
+		step = known ? judge(goal, clock_boot_ms() - changed_ms) : FOLLOW_WAITS;
 		int64_t now_ms = clock_boot_ms();
 		if (step == FOLLOW_DONE)
-			return true;
+			break;
 		changed_ms = step == FOLLOW_CHANGED ? now_ms : changed_ms;
 		alive_ms = step != FOLLOW_WAITS ? now_ms : alive_ms;
 		if (now_ms - alive_ms >= PATIENCE_MS) {
@@ -111,7 +116,9 @@ bool follow_until(
 		}
 		/* The member logs each request, so a long wait makes fewer of them. */
 		int64_t pause_ms = POLL_MIN_MS + (now_ms - changed_ms) / 20;
+		bar_hide(false);
 		interrupt_sleep(f->c, pause_ms < POLL_MAX_MS ? pause_ms : POLL_MAX_MS);
 	}
-	return false;
+	bar_end();
+	return step == FOLLOW_DONE;
 }

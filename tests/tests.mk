@@ -23,6 +23,7 @@ $(B)/tests/unit/$(1): private ALL_A := $(2) $(STEP_A) $(FILES_A) $(CONFIG_A) $(D
 $(B)/tests/unit/$(1): private LDFLAGS += $$(STEP_WRAPS)
 endef
 $(eval $(call step_test,test_restore_copies,$(BACKUP_A)))
+$(eval $(call step_test,test_backup_stages,$(BACKUP_A)))
 $(eval $(call step_test,test_expiry,$(BACKUP_A)))
 $(eval $(call step_test,test_upgrade_dirs,$(PGUP_A)))
 
@@ -231,6 +232,10 @@ bench-restore: deps-install ## a restore of three members beside pgBackRest alon
 	@$(MAKE) --no-print-directory SAN=0 all
 	@PYTHONDONTWRITEBYTECODE=1 tests/bench/restore_bench.py $(if $(MEGABYTES),--megabytes $(MEGABYTES))
 .PHONY: bench-restore
+bench-large: deps-install ## join, rewind, backup, verification, restore and upgrade beside the programs alone; as root; MEGABYTES=10240 ONLY="join rewind" TTL=30
+	@$(MAKE) --no-print-directory SAN=0 all $(DEBS)/pg17.ready $(DEBS)/pgbackrest-newest.ready
+	@PYTHONDONTWRITEBYTECODE=1 tests/bench/large_data.py $(if $(MEGABYTES),--megabytes $(MEGABYTES)) $(if $(TTL),--ttl $(TTL)) $(ONLY)
+.PHONY: bench-large
 bench: bench-fence bench-supervisor bench-cluster ## benchmarks of fencing, the supervisor and a cluster
 .PHONY: bench bench-fence bench-supervisor bench-cluster bench-rest-cost bench-patroni bench-outages bench-stores
 

@@ -9,8 +9,10 @@
 #include "common/ext/json.h"
 #include "common/status/catalogue.h"
 #include "ctl/backup/backup.h"
+#include "ctl/explain/bar.h"
 #include "ctl/explain/text.h"
 #include "ctl/operations.h"
+#include "ctl/terminal/interrupt.h"
 
 #define ROUTE	    "/pgregent/backup"
 #define REQUEST_MS  40000
@@ -47,10 +49,16 @@ json_t *backup_post(struct ctl *c, const json_t *member, const char *route, cons
 }
 
 /* The member logs each request, so a long wait makes fewer of them. */
+static int64_t poll_pause_ms(int64_t began_ms)
+{
+	int64_t ms = POLL_MIN_MS + (clock_boot_ms() - began_ms) / 20;
+	return ms < POLL_MAX_MS ? ms : POLL_MAX_MS;
+}
+
 void backup_poll_sleep(int64_t began_ms)
 {
-	int64_t at_us = clock_monotonic_us(), ms = POLL_MIN_MS + (clock_boot_ms() - began_ms) / 20;
-	watch_sleep((double)(ms < POLL_MAX_MS ? ms : POLL_MAX_MS) / 1000, &at_us);
+	int64_t at_us = clock_monotonic_us();
+	watch_sleep((double)poll_pause_ms(began_ms) / 1000, &at_us);
 }
 
 struct shown backup_time(int64_t wall_us)
@@ -96,17 +104,22 @@ static json_t *wait_for(struct ctl *c, const json_t *member, const char *action,
 	const char *name = member_str(member, "name");
 	int64_t began_ms = clock_boot_ms(), heard_ms = began_ms;
 	(void)fflush(stdout);
-	for (;; backup_poll_sleep(began_ms)) {
+	bar_watch(c, member);
+	for (;; interrupt_sleep(c, poll_pause_ms(began_ms))) {
 		json_auto_t *doc = backup_post(c, member, ROUTE, body, BACKUP_SHOW_MS, &why);
 		const json_t *run = json_object_get(doc, action);
 		json_t *result = json_object_get(run, "result");
-		if (doc == NULL && clock_boot_ms() - heard_ms >= SILENCE_MS)
+		bool silent = doc == NULL && clock_boot_ms() - heard_ms >= SILENCE_MS;
+		/* A new worker takes the job over under a later id. */
+		bool forgotten = doc != NULL && json_path_int(run, "id") < id;
+		if (silent || forgotten || json_is_object(result))
+			bar_end();
+		if (silent)
 			fail("%s does not respond: %s", name, buf_str(&why));
 		if (doc == NULL)
 			continue;
 		heard_ms = clock_boot_ms();
-		/* A new worker takes the job over under a later id. */
-		if (json_path_int(run, "id") < id)
+		if (forgotten)
 			fail("The agent of %s was restarted: `%s events` shows the result, if any",
 				name, c->prog);
 		if (json_path_text(result, "error") != NULL)

@@ -26,6 +26,7 @@ static struct {
 	struct watched members[LIMIT_MEMBERS];
 	unsigned count;
 	unsigned drawn_columns;
+	bool hidden;
 	struct loop_timer timer;
 } bar;
 
@@ -40,7 +41,7 @@ static unsigned usable_columns(void)
 static const struct watched *busy_member(void)
 {
 	static const char *const signs[] = { "progress.text", "operation" };
-	for (size_t k = 0; k < ARRAY_LEN(signs); k++) {
+	for (size_t k = 0; !bar.hidden && k < ARRAY_LEN(signs); k++) {
 		for (unsigned i = 0; i < bar.count; i++) {
 			if (json_path_str(bar.members[i].report, signs[k]) != NULL)
 				return &bar.members[i];
@@ -135,8 +136,16 @@ void bar_watch(struct ctl *c, const json_t *member)
 		return;
 	(void)fflush(stdout);
 	bar.c = c;
+	bar.hidden = false;
 	bar.members[bar.count++] = (struct watched){ .member = member };
 	loop_timer_set(&c->loop, &bar.timer, clock_boot_ms() + POLL_MS, poll_members, NULL);
+}
+
+void bar_hide(bool hidden)
+{
+	(void)fflush(stdout);
+	bar.hidden = hidden;
+	draw(busy_member());
 }
 
 void bar_end(void)

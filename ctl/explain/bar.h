@@ -6,5 +6,7 @@
 /* Adds a member, which is borrowed until bar_end. Of several busy members the first is shown. NULL
  * is ignored. */
 void bar_watch(struct ctl *c, const json_t *member);
+/* While it is hidden, the caller may print. */
+void bar_hide(bool hidden);
 /* Erases the line and forgets the members. Call it before printing anything. */
 void bar_end(void);

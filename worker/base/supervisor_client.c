@@ -11,6 +11,7 @@
 #include "common/core/log.h"
 #include "common/core/str.h"
 #include "common/core/ipc/supervisor_contract.h"
+#include "worker/base/running_jobs.h"
 
 #define ORDER_ANSWER_MS                                                                            \
 	5000 /* the supervisor answers orders at once; silence means it is going away */
@@ -318,7 +319,16 @@ static void on_job_event(struct host *h, const struct msg_job_event *e)
 static void on_job_output(struct host *h, const struct ipc_msg *m)
 {
 	const struct msg_job_output *o = m->payload;
-	struct host_request *r = find(h, o->job);
+	struct host_request *r = find(h, m->id != 0 ? m->id : o->job);
+	/* Only the request of host_job_output() has an ID. */
+	if (r != NULL && r->type == MSG_JOB_OUTPUT_GET) {
+		buf_add(&r->data, m->tail, m->tail_len);
+		answer(r, &(struct host_reply){ .code = ANSWER_OK,
+				  .text = "",
+				  .data = buf_str(&r->data),
+				  .data_len = r->data.len });
+		return;
+	}
 	if (r == NULL || r->type != MSG_JOB_START || !r->job_ended || r->outputs_due == 0)
 		return;
 	buf_add(o->stream == 2 && (r->job_flags & JOB_KEEP_STDOUT) ? &r->out2 : &r->data, m->tail,
@@ -603,6 +613,22 @@ void host_forget(struct host *h, uint64_t id)
 	struct host_request *r = find(h, id);
 	if (r != NULL)
 		r->fn = NULL;
+}
+
+uint64_t host_job_output(struct host *h, uint64_t job, host_fn fn, void *arg)
+{
+	struct host_request *r =
+		reserve(h, MSG_JOB_OUTPUT_GET, clock_boot_ms() + ORDER_ANSWER_MS, fn, arg);
+	return submit(h, h->sup_fd, r, &(struct msg_job_id){ .job = job }, NULL, 0);
+}
+
+bool host_job_has_pid(const struct host *h, int64_t pid)
+{
+	for (const struct host_request *r = h->requests; r < h->requests + HOST_REQUESTS_MAX; r++) {
+		if (r->id != 0 && pid > 0 && (r->job_pid == pid || r->adopted.pid == pid))
+			return true;
+	}
+	return false;
 }
 
 pid_t host_job_pid(struct host *h, uint64_t id)

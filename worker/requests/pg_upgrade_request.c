@@ -13,6 +13,7 @@
 #include "worker/requests/parts.h"
 #include "worker/server/backup/backup.h"
 #include "worker/server/cluster_ops/pg_upgrade.h"
+#include "worker/server/task/progress.h"
 
 #define CHECK_MS	  3500000 /* pgregent-api waits an hour */
 #define COMMIT_MS	  20000
@@ -194,6 +195,7 @@ static void on_checked(struct host *h, const struct host_reply *r, void *arg)
 	json_auto_t *doc = pgu_response(r->data, r->data_len, r->text);
 	(void)h;
 	p->rq->pg_upgrade_checks = false;
+	progress_expect_upgrade(p->rq->server, json_path_int(doc, "pause_ms"));
 	if (step_outcome_of(doc) != STEP_OK)
 		event(p->rq->g, EVENT_PG_UPGRADE_REFUSED, .reason = json_path_str(doc, "error"));
 	requests_answer_json(p->rq, p->id, doc);

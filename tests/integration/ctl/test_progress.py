@@ -114,8 +114,8 @@ def check_rewind(c, n0, n1):
     add_setting(n0, "\npostgresql:\n", "  bin_name: {pg_rewind: %s}\n" % os.path.relpath(script, os.path.dirname(pg_bin("pg_rewind"))))
     assert diverge(c) is n1
     n0.start()
-    rewind = wait_text(lambda: in_key(c, n0), r"pg_rewind: .* MB of an unknown total.*")
-    assert rewind["total_bytes"] is None and rewind["done_bytes"] > MB
+    rewind = wait_text(lambda: in_key(c, n0), r"pg_rewind: syncing the files \(.* so far\)")
+    assert rewind["total_bytes"] > MB
     open(gate, "w").close()
     wait_until(n0.streams_from_somebody, 60, "n0 streams")
     c.wait_followed(n1, 60)

@@ -7,6 +7,7 @@
 
 #include "common/core/str.h"
 #include "common/ext/json.h"
+#include "worker/postgres/operations/rewind/rewind_output.h"
 #include "worker/postgres/process_work.h"
 #include "worker/server/task/progress_meter.h"
 
@@ -86,6 +87,60 @@ static void unknown_numbers_are_null(void **state)
 	assert_true(json_equal(doc, expected));
 }
 
+static void each_stage_has_its_own_speed(void **state)
+{
+	struct meter m;
+	(void)state;
+	meter_init(&m, "restore", 0);
+	for (int s = 1; s <= 2; s++) {
+		meter_set_stage(&m, "copying files");
+		m.total_bytes = 100 * MB;
+		meter_add_sample(&m, s * 10 * MB, s * 1000);
+	}
+	assert_text(&m, 2000, "restore: copying files, 20 MB of 100 MB (20%), 10 MB/s, 8 s left");
+	meter_set_stage(&m, "replaying WAL");
+	assert_text(&m, 3000, "restore: replaying WAL (3 s so far)");
+	meter_add_sample(&m, 32 * MB, 4000);
+	assert_text(&m, 4000, "restore: replaying WAL, 32 MB of an unknown total");
+}
+
+static void time_left_of_a_prediction(void **state)
+{
+	struct meter m;
+	(void)state;
+	meter_init(&m, "pg_upgrade", 1000);
+	meter_set_stage(&m, "running");
+	m.expected_ms = 9500;
+	assert_text(&m, 4000, "pg_upgrade: running (3 s so far), 7 s left");
+	assert_text(&m, 10500, "pg_upgrade: running (9 s so far), longer than predicted");
+	assert_int_equal(meter_read(&m, 10500).remaining_s, NONE);
+}
+
+static void output_of_pg_rewind(void **state)
+{
+	static const struct {
+		const char *output, *rest;
+		int64_t done, total;
+	} rows[] = {
+		{ "", "", NONE, NONE },
+		{ "error: x\n", "error: x\n", NONE, NONE },
+		{ "24/2048 kB (50%) copied\n", "", NONE, NONE },
+		{ "x\n   0/2048 kB (0%) copied\n1024/2048 kB (50%) copied\n20", "20", MB, 2 * MB },
+		{ "x\n   0/2048 kB (0%) copied\r1024/2048 kB (50%) copied\r", "", MB, 2 * MB },
+		{ "x\n  1024/8589934592 kB (0%) copied\nerror: x\n", "error: x\n", MB, 8 * TB },
+		{ "x\n1/99999999999999999999 kB (0%) copied\n", "", NONE, NONE },
+	};
+	(void)state;
+	for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
+		int64_t done = NONE, total = NONE;
+		assert_int_equal(rewind_output_progress(rows[i].output, &done, &total),
+			rows[i].done != NONE);
+		assert_int_equal(done, rows[i].done);
+		assert_int_equal(total, rows[i].total);
+		assert_string_equal(rewind_output_after_progress(rows[i].output), rows[i].rest);
+	}
+}
+
 static void lsn_of_an_open_file(void **state)
 {
 	(void)state;
@@ -102,6 +157,8 @@ static void lsn_of_an_open_file(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = { cmocka_unit_test(two_samples),
+		cmocka_unit_test(each_stage_has_its_own_speed),
+		cmocka_unit_test(time_left_of_a_prediction), cmocka_unit_test(output_of_pg_rewind),
 		cmocka_unit_test(speed_forgets_old_samples),
 		cmocka_unit_test(unknown_numbers_are_null), cmocka_unit_test(lsn_of_an_open_file) };
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -108,8 +108,9 @@ bool repo_try_warned(
 	const struct repo *r, int64_t seconds, const char *const *args, struct buf *output);
 _Noreturn void repo_failed(const char *command, const struct buf *output);
 json_t *repo_json(const struct repo *r, const char *const *args); /* the command's output */
-/* For the commands of pgBackRest that log in. more may be NULL. */
-void repo_run_online(const struct repo *r, int64_t seconds, const char *command, const char *more);
+/* For the commands of pgBackRest that log in. more ends with NULL, or is NULL. */
+void repo_run_online(
+	const struct repo *r, int64_t seconds, const char *command, const char *const *more);
 struct path repo_program(const struct job *j);
 /* The database system with this identifier; with "" the newest of that major version, or of any
  * with 0. False: the stanza does not have it. */
@@ -227,9 +228,9 @@ void step_layout(struct job *j);
 json_t *copies_links(const char *dir); /* "pg_wal" and "pg_tblspc/OID" to where they lead */
 void copies_check_place(const struct job *j);
 /* Only the files of the backup: nothing is set up for recovery. places: OID to location, or NULL.
- * options: an array of further options for pgBackRest, or NULL. */
+ * options: an array of further options for pgBackRest, or NULL. They leave out omitted_bytes. */
 void copies_fetch(const struct repo *r, const char *label, const char *dir, json_t *places,
-	const json_t *options);
+	const json_t *options, int64_t omitted_bytes);
 void copies_restore(const struct repo *r, const char *label, const char *name);
 void copies_remove(const char *dir);
 struct path copies_before(const struct job *j, int64_t id);

@@ -9,7 +9,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "worker/programs/backup/backup.h"
+#include "worker/programs/backup/stage.h"
 #include "worker/programs/files/datadir.h"
 #include "worker/programs/files/external_dirs.h"
 #include "worker/programs/files/rewind_dirs.h"
@@ -147,7 +147,7 @@ static void remove_recovery_settings(const char *dir)
 /* From 2.55 on, --type=none refuses a backup outside the history of the archive's highest timeline,
  * and admits no --target-timeline that would turn the check off. */
 void copies_fetch(const struct repo *r, const char *label, const char *dir, json_t *places,
-	const json_t *options)
+	const json_t *options, int64_t omitted_bytes)
 {
 	const char *const fixed[] = { "restore", "--type=standby", "--target-timeline=current",
 		"--set", label, "--pg1-path", dir };
@@ -170,7 +170,9 @@ void copies_fetch(const struct repo *r, const char *label, const char *dir, json
 	}
 	for (size_t i = 0; i < json_array_size(options); i++)
 		args[n++] = json_string_value(json_array_get(options, i));
+	stage_begin_writing("copying files", plan_find(r, label).bytes - omitted_bytes);
 	repo_run(r, request_number(r->j, "timeout"), args);
+	stage_begin("preparing WAL replay");
 	remove_recovery_settings(dir);
 	files_remove(path_of("%s/standby.signal", dir).s);
 }
@@ -195,7 +197,7 @@ void copies_restore(const struct repo *r, const char *label, const char *name)
 	}
 	files_make_dir(j->work.s, 0700);
 	files_make_dir(dir.s, 0700);
-	copies_fetch(r, label, dir.s, places, NULL);
+	copies_fetch(r, label, dir.s, places, NULL, 0);
 	const char *wal = json_string_value(json_object_get(live, "pg_wal"));
 	if (wal == NULL)
 		return;

@@ -19,6 +19,7 @@
 #include "common/model/restore_steps.h"
 #include "worker/programs/backup/leader_note.h"
 #include "worker/programs/backup/settings.h"
+#include "worker/programs/backup/stage.h"
 #include "worker/programs/backup/temporary_copy.h"
 #include "worker/programs/backup/verify.h"
 
@@ -94,6 +95,7 @@ void step_respond(const char *outcome, const char *error)
 		push_note_error(j, error);
 	if (!again)
 		verify_conclude(j);
+	stage_close();
 	if (again || !self.prints_json) {
 		if (error[0] != '\0')
 			fprintf(stderr, "pgregent-backup: %s\n",
@@ -176,9 +178,23 @@ static void read_request(struct job *j, const char *runtime_dir)
 	j->other = path_of("%s/new", j->work.s);
 }
 
+static void report_progress(const struct step *step, pid_t job_pid)
+{
+	if (step->run == step_backup)
+		stage_open(&self.job, STEP_BACKS_UP, job_pid);
+	else if (step->run == step_verify || step->run == step_autoverify)
+		stage_open(&self.job, STEP_VERIFIES, job_pid);
+	else if (step->run == step_copy_restore)
+		stage_open(&self.job, STEP_COPIES, job_pid);
+	else if (step->run == restore_step_prepare || step->run == restore_step_promote ||
+		 step->method)
+		stage_open(&self.job, STEP_RESTORES, job_pid);
+}
+
 int main(int argc, char **argv)
 {
 	const struct step *step = NULL;
+	pid_t job_pid = getpid();
 	if (argc == 2 && strcmp(argv[1], "--version") == 0)
 		return printf("pgregent-backup %s\n", PGREGENT_VERSION) < 0;
 	if (argc == 5 && strcmp(argv[1], "fetch") == 0) {
@@ -227,6 +243,7 @@ int main(int argc, char **argv)
 		passphrase_choose(&self.job, "source", ASK_S);
 	if (step->run == step_note_move)
 		passphrase_choose(&self.job, "options.former", ASK_S);
+	report_progress(step, job_pid);
 	step->run(&self.job);
 	step_respond("ok", "");
 }

@@ -7,9 +7,11 @@
 #include "common/config/sections/backup.h"
 #include "common/core/wait.h"
 #include "common/ext/json.h"
+#include "worker/programs/backup/backup_size.h"
 #include "worker/programs/backup/gate.h"
 #include "worker/programs/backup/leader_note.h"
 #include "worker/programs/backup/settings.h"
+#include "worker/programs/backup/stage.h"
 #include "worker/programs/backup/verify.h"
 
 #define FORMER_PRIMARY_S 3
@@ -166,6 +168,20 @@ void step_maintain(struct job *j)
 	respond_with(j, "last", json_integer(last_s));
 }
 
+static void copy_files(const struct repo *r, const char *type, int64_t changed_since_s)
+{
+	AUTO(buf) config = BUF_INIT(OUTPUT_MAX);
+	int64_t bytes = backup_size_estimate(r->j->data.s, changed_since_s), wait_s = 0;
+	if (getenv("PGBACKREST_ARCHIVE_TIMEOUT") == NULL && files_read(r->config, &config))
+		wait_s = backup_size_archive_timeout_s(bytes, buf_str(&config));
+	struct path kind = path_of("--type=%s", type);
+	struct path wait = path_of("--archive-timeout=%lld", (long long)wait_s);
+	stage_begin_reading("copying files", bytes);
+	repo_run_online(r, request_number(r->j, "timeout"), "backup",
+		(const char *[]){ kind.s, wait_s != 0 ? wait.s : NULL, NULL });
+	stage_begin("finishing");
+}
+
 void step_backup(struct job *j)
 {
 	static struct lineage l; /* large */
@@ -185,7 +201,7 @@ void step_backup(struct job *j)
 	struct backup base = str_eq(type, "incr") ? plan_backup(&r, &l, NULL, false) : full;
 	if (!str_eq(type, "full") && base.json != NULL && !soundness_has_files(&r, &base))
 		type = "full";
-	repo_run_online(&r, request_number(j, "timeout"), "backup", path_of("--type=%s", type).s);
+	copy_files(&r, type, str_eq(type, "full") ? 0 : base.start_s);
 	repo_need(j, &r);
 	struct backup b = repo_backup(&r, repo_backup_count(&r) - 1);
 	if (b.json == NULL)

@@ -22,7 +22,7 @@ void step_clone(struct job *j)
 	if (json_object_size(repo_tablespaces(&repo, plan.backup)) > 0)
 		fail("backup %s has tablespaces, which only pg_basebackup maps to this member",
 			plan.backup);
-	copies_fetch(&repo, plan.backup, j->data.s, NULL, NULL);
+	copies_fetch(&repo, plan.backup, j->data.s, NULL, NULL, 0);
 	timelines_fetch(&repo, j->data.s, plan_find(&repo, plan.backup).timeline, plan.timeline);
 	files_write(path_of("%s/standby.signal", j->data.s).s, "");
 	printf("restored backup %s\n", plan.backup);
@@ -111,7 +111,7 @@ void step_bootstrap(struct job *j)
 	json_auto_t *saved = request_number(j, "source.settings") != SETTINGS_OWN
 				     ? settings_read(&repo, &b)
 				     : NULL;
-	copies_fetch(&repo, plan.backup, dir.s, NULL, NULL);
+	copies_fetch(&repo, plan.backup, dir.s, NULL, NULL, 0);
 	json_auto_t *dynamic = settings_choose(&repo, saved, dir.s);
 	int64_t timeline = recover_new(&repo, &plan, dir.s);
 	if (data_control(dir.s).checkpoint_lsn < plan.replay_to)

@@ -11,7 +11,7 @@
 
 #include "common/config/sections/backup.h"
 #include "common/config/validate/program.h"
-#include "worker/programs/backup/backup.h"
+#include "worker/programs/backup/stage.h"
 
 #define ARGS_MAX      80
 #define ORIGINS_MAX   65535 /* the ID of a replication origin has 16 bits */
@@ -279,6 +279,17 @@ static void prepare_files(const struct job *j, const char *dir)
 	files_remove(path_of("%s/promote", dir).s);
 }
 
+/* 0 = not known. */
+static uint64_t target_lsn(const struct replay *p)
+{
+	static const char name[] = "recovery_target_lsn=";
+	uint64_t lsn = 0;
+	if (has_stop(p))
+		return p->stop->lsn;
+	bool named = p->setting != NULL && str_starts(p->setting, name);
+	return named && str_to_lsn(p->setting + strlen(name), &lsn) ? lsn : 0;
+}
+
 static bool recover(
 	const struct job *j, struct replay *p, const struct capacity *c, const char *file)
 {
@@ -288,11 +299,14 @@ static bool recover(
 	files_write(path_of("%s/recovery.signal", p->dir).s, "");
 	time_limit(request_number(j, "timeout"), "WAL replay");
 	struct child server = start(j, p->dir, p, c, file);
+	stage_begin_replay(file, p->repo->segment_size, target_lsn(p));
 	while ((opened = !child_wait(&server, 0)) && !replay_is_open(p->dir)) {
 		if (j->while_waiting != NULL)
 			j->while_waiting();
+		stage_measure();
 		wait_sleep(LOOK_MS);
 	}
+	stage_begin("checking the copy");
 	if (opened && p->faults != NULL)
 		inspect_copy(p, p->faults);
 	if (opened && p->while_open != NULL)

@@ -70,13 +70,16 @@ void repo_run(const struct repo *r, int64_t seconds, const char *const *args)
 }
 
 /* pgBackRest takes the rest from libpq's variables. */
-void repo_run_online(const struct repo *r, int64_t seconds, const char *command, const char *more)
+void repo_run_online(
+	const struct repo *r, int64_t seconds, const char *command, const char *const *more)
 {
 	const struct job *j = r->j;
 	sql_export(json_object_get(j->request, "local"));
-	repo_run(r, seconds,
-		(const char *[]){ command, "--pg1-port", request_text(j, "local.port"),
-			"--pg1-database", request_text(j, "local.dbname"), more, NULL });
+	const char *const first[] = { command, "--pg1-port", request_text(j, "local.port"),
+		"--pg1-database", request_text(j, "local.dbname") };
+	AUTO_FREE const char **args = process_arguments(
+		first, ARRAY_LEN(first), more != NULL ? more : (const char *[]){ NULL });
+	repo_run(r, seconds, args);
 }
 
 /* Two things in the output of pgbackrest info do not suit the parser. Each incremental backup lists

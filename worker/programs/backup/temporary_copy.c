@@ -133,7 +133,8 @@ static void fetch_files(void)
 	files_make_dir(copy.job->work.s, 0700);
 	files_make_dir(copy.top.s, 0700);
 	files_make_dir(copy.data.s, 0700);
-	copies_fetch(&copy.repo, copy.plan.backup, copy.data.s, places, options);
+	copies_fetch(
+		&copy.repo, copy.plan.backup, copy.data.s, places, options, copy.left_out.bytes);
 }
 
 static PGconn *log_in(const char *database)

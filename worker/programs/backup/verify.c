@@ -7,6 +7,8 @@
 #include "common/ext/json.h"
 #include "common/model/verification.h"
 #include "common/status/catalogue.h"
+#include "worker/programs/backup/backup_size.h"
+#include "worker/programs/backup/stage.h"
 #include "worker/programs/backup/verify.h"
 
 #define CATCH_UP_S 30
@@ -170,6 +172,7 @@ static void restore_and_check(struct job *j)
 	replay_run(j, &replay);
 	j->while_waiting = NULL;
 	bool checksums = data_control(dir.s).checksum_version != 0;
+	stage_begin_reading("checking pages", backup_size_estimate(dir.s, 0));
 	time_limit(request_number(j, "timeout"), "pg_checksums");
 	if (checksums &&
 		!process_run(j, postgres_dir(j).s,
@@ -232,6 +235,7 @@ void verify_conclude(struct job *j)
 	if (run.job == NULL)
 		return;
 	j->while_waiting = NULL;
+	stage_begin("removing the copy");
 	scratch_remove(j);
 	bool good = str_eq(json_path_str(j->response, "verdict"), VERIFY_GOOD);
 	if (!good && !str_eq(json_path_str(j->response, "verdict"), VERIFY_FAILED))

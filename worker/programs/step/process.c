@@ -99,6 +99,13 @@ const char **process_arguments(const char *const *first, size_t count, const cha
 	return all;
 }
 
+static void (*observer)(void);
+
+void process_observe(void (*fn)(void))
+{
+	observer = fn;
+}
+
 static bool enter_cwd(const void *job)
 {
 	return chdir(((const struct job *)job)->cwd.s) == 0 || chdir("/") == 0;
@@ -130,13 +137,15 @@ static bool run(const struct job *j, const char *dir, const char *const *argv, b
 		buf_addf(output, "%s\n", err.text);
 		return false;
 	}
+	int flags = j->while_waiting != NULL || observer != NULL ? WNOHANG : 0;
 	/* Reap any child: as a subreaper, this process adopts the servers that pg_ctl detaches. */
-	for (pid_t ended;
-		(ended = waitpid(-1, &status, j->while_waiting != NULL ? WNOHANG : 0)) != c.pid;) {
-		if (ended == 0 && j->while_waiting != NULL) {
+	for (pid_t ended; (ended = waitpid(-1, &status, flags)) != c.pid;) {
+		if (ended == 0 && j->while_waiting != NULL)
 			j->while_waiting();
+		if (ended == 0 && observer != NULL)
+			observer();
+		if (ended == 0)
 			wait_sleep(LOOK_MS);
-		}
 		if (ended < 0 && errno != EINTR)
 			fail("could not wait for %s: %m", program.s);
 	}

@@ -55,6 +55,8 @@ void process_kill_descendants(void);
 /* Returns a NULL-terminated argv: `count` strings of `first`, then the NULL-terminated list `more`.
  * The caller frees the array. */
 const char **process_arguments(const char *const *first, size_t count, const char *const *more);
+/* From now on fn is called often while a program runs, like job.while_waiting. NULL ends that. */
+void process_observe(void (*fn)(void));
 /* Runs dir/argv[0] in j->cwd, and returns whether it exited with status 0. */
 bool process_run(const struct job *j, const char *dir, const char *const *argv, struct buf *output);
 /* Like process_run(), but omits stderr unless the program fails, so the output can be parsed. */

@@ -18,6 +18,7 @@
 #include "worker/postgres/config/syncfs.h"
 #include "worker/postgres/operations/clone/bootstrap.h"
 #include "worker/server/backup/backup.h"
+#include "worker/server/task/progress.h"
 
 #define ARCHIVE_TIMEOUT "60s"
 #define COMMAND_MAX	(8 * LIMIT_PATH)
@@ -299,6 +300,7 @@ void backup_command(struct server *srv, const char *step, const struct restore *
 	own_program(program);
 	host_cmd_arg(out, program);
 	host_cmd_arg(out, step);
+	progress_expect_job(srv);
 	json_t *local = step_connection(p, "superuser", p->local_host, p->local_port);
 	json_object_set_new(local, "application_name", json_string("pgregent backup"));
 	json_auto_t *request = request_of(srv);

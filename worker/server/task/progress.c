@@ -9,11 +9,17 @@
 #include "common/core/clock.h"
 #include "common/core/ipc/files_msgs.h"
 #include "common/core/log.h"
+#include "common/core/runfile.h"
 #include "common/core/str.h"
 #include "common/model/session_options.h"
+#include "common/model/step_progress.h"
 #include "common/status/catalogue.h"
+#include "worker/base/running_jobs.h"
 #include "worker/ha/base/app_name.h"
+#include "worker/postgres/operations/rewind/rewind_output.h"
 #include "worker/postgres/process_work.h"
+#include "worker/server/backup/backup.h"
+#include "worker/server/cluster_ops/pg_upgrade.h"
 #include "worker/server/recovering.h"
 #include "worker/server/task/progress_meter.h"
 #include "worker/server/task/source_watch.h"
@@ -25,7 +31,7 @@
 #define FIRST_LOG_MS 10000
 #define NEXT_LOG_MS  60000
 #define TOTAL_MS     60000 /* timeout of the request for the database sizes or the end of WAL */
-/* pg_basebackup or pg_rewind counts as copying files once it has written this much. Before the copy
+/* pg_basebackup counts as copying files once it has written this much. Before the copy
  * it writes only a few messages. */
 #define COPYING_BYTES (16 * 1024)
 
@@ -38,12 +44,14 @@ enum work_kind {
 	WORK_PROMOTION,
 	WORK_SWITCHOVER,
 	WORK_SHUTDOWN,
+	WORK_UPGRADE,
+	WORK_STEP, /* of pgregent-backup */
 };
 
 struct work {
 	enum work_kind kind;
 	/* Distinguishes two runs of the same kind of work. Depending on kind, this is a job ID, the
-	 * postmaster's generation or the version of /failover. */
+	 * postmaster's generation, the version of /failover or an enum step_work. */
 	uint64_t id;
 	pid_t pid;
 };
@@ -58,7 +66,11 @@ struct progress {
 
 	bool total_asked, as_superuser;
 	struct pgc source;
-	uint64_t end_request; /* ID of the pending FILES_WAL_LAST request; 0 = none */
+	uint64_t request; /* the pending one for the end of WAL or a job's output; 0 = none */
+	int64_t written_bytes, written_ms; /* by the job, and when that last changed */
+	int64_t upgrade_ms;		   /* as the last check of a major upgrade has predicted */
+	struct step_progress step;	   /* job_pid 0 = none runs */
+	enum step_work step_work;
 
 	json_t *in_key;	   /* value of "progress" in the member key; owned; NULL = none */
 	int64_t key_at_ms; /* earliest time of the next update of in_key */
@@ -79,7 +91,7 @@ static bool has_facts(const struct server *srv)
 	return srv->probe.facts.valid && srv->probe.facts.asked_at_ms >= srv->host.pg.started_at_ms;
 }
 
-static struct work current_work(const struct server *srv)
+static struct work work_on_server(const struct server *srv)
 {
 	static const enum work_kind of_job[] = { [LONG_BASEBACKUP] = WORK_BASEBACKUP,
 		[LONG_METHOD] = WORK_METHOD,
@@ -92,6 +104,8 @@ static struct work current_work(const struct server *srv)
 	pid_t pid = srv->task != TASK_NONE && job->id != 0 ? host_job_pid(srv->pg.h, job->id) : 0;
 	if (pid > 0)
 		return (struct work){ of_job[job->kind], job->id, pid };
+	if (pgu_runs(srv))
+		return (struct work){ WORK_UPGRADE, pg->generation, 0 };
 	if (srv->task == TASK_DEMOTE && pg->state != PG_PROC_NONE)
 		return (struct work){ WORK_SHUTDOWN, pg->generation, 0 };
 	if (pg->state != PG_PROC_RUNNING)
@@ -106,6 +120,39 @@ static struct work current_work(const struct server *srv)
 		str_eq(c->leader, srv->g->welcome.name))
 		return (struct work){ WORK_SWITCHOVER, (uint64_t)c->failover_version, 0 };
 	return (struct work){ WORK_NONE, 0, 0 };
+}
+
+static void read_step(struct server *srv)
+{
+	struct progress *p = srv->progress;
+	for (enum step_work w = 0; backup_configured(srv) && w < STEP_WORK_COUNT; w++) {
+		AUTO(buf) file = BUF_INIT(2 * sizeof(p->step));
+		struct err err = ERR_INIT;
+		if (runfile_read(srv->g->welcome.runtime_dir, step_progress_file(w), &file, &err) !=
+				ERR_OK ||
+			file.len != sizeof(p->step))
+			continue;
+		memcpy(&p->step, file.data, sizeof(p->step));
+		p->step.stage[sizeof(p->step.stage) - 1] = '\0';
+		p->step_work = w;
+		if (host_job_has_pid(&srv->host, p->step.job_pid))
+			return;
+	}
+	p->step.job_pid = 0;
+}
+
+/* A backup or a verification must not hide a task, such as a restart, that a command waits for. */
+static struct work current_work(const struct server *srv)
+{
+	const struct progress *p = srv->progress;
+	struct work work = work_on_server(srv);
+	bool shows_step = work.kind == WORK_METHOD ? work.pid == p->step.job_pid
+						   : work.kind == WORK_NONE &&
+							     (srv->task == TASK_NONE ||
+								     p->step_work == STEP_RESTORES);
+	if (shows_step && host_job_has_pid(&srv->host, p->step.job_pid))
+		return (struct work){ WORK_STEP, p->step_work, (pid_t)p->step.job_pid };
+	return work;
 }
 
 static bool is_same_work(struct work a, struct work b)
@@ -167,17 +214,16 @@ static void ask_source_size(struct server *srv, int64_t now_ms)
 		log_debug("could not ask the source for the size of the base backup: %s", err.text);
 }
 
-static void measure_copy(struct server *srv, const char *phase_before, int64_t now_ms)
+static void watch_writes(struct server *srv, int64_t now_ms)
 {
 	struct progress *p = srv->progress;
 	int64_t bytes = process_written_bytes(p->work.pid);
 	if (bytes < 0)
 		return;
-	set_phase(p, bytes < COPYING_BYTES ? phase_before : "");
-	if (bytes >= COPYING_BYTES)
-		meter_add_sample(&p->meter, bytes, now_ms);
-	source_watch(srv,
-		now_ms - (p->meter.sample_count > 0 ? p->meter.advanced_ms : p->meter.began_ms));
+	if (bytes >= COPYING_BYTES && bytes != p->written_bytes)
+		p->written_ms = now_ms;
+	p->written_bytes = bytes;
+	source_watch(srv, now_ms - p->written_ms);
 }
 
 static void measure_basebackup(struct server *srv, int64_t now_ms)
@@ -187,7 +233,46 @@ static void measure_basebackup(struct server *srv, int64_t now_ms)
 		pgc_close(&p->source);
 	if (total_is_due(p, now_ms))
 		ask_source_size(srv, now_ms);
-	measure_copy(srv, "waiting for a checkpoint on the source", now_ms);
+	watch_writes(srv, now_ms);
+	if (p->written_bytes >= COPYING_BYTES) {
+		set_phase(p, "");
+		meter_add_sample(&p->meter, p->written_bytes, now_ms);
+	} else if (p->written_bytes >= 0) {
+		set_phase(p, "waiting for a checkpoint on the source");
+	}
+}
+
+static void on_rewind_output(struct host *h, const struct host_reply *r, void *arg)
+{
+	struct progress *p = arg;
+	int64_t done_bytes;
+	(void)h;
+	p->request = 0;
+	if (r->code != ANSWER_OK ||
+		!rewind_output_progress(r->data, &done_bytes, &p->meter.total_bytes))
+		return;
+	set_phase(p, done_bytes < p->meter.total_bytes ? "" : "syncing the files");
+	meter_add_sample(&p->meter, done_bytes, clock_boot_ms());
+}
+
+static void measure_rewind(struct server *srv, int64_t now_ms)
+{
+	struct progress *p = srv->progress;
+	if (p->meter.sample_count == 0)
+		set_phase(p, "finding the changed blocks");
+	if (p->request == 0)
+		p->request = host_job_output(&srv->host, p->work.id, on_rewind_output, p);
+	watch_writes(srv, now_ms);
+}
+
+/* ---- backup, verification, restore ---- */
+
+static bool measure_step(struct progress *p, int64_t now_ms)
+{
+	meter_set_stage(&p->meter, p->step.stage);
+	p->meter.total_bytes = p->step.total_bytes;
+	meter_add_sample(&p->meter, p->step.done_bytes, now_ms);
+	return now_ms - p->meter.began_ms >= LONG_MS;
 }
 
 /* ---- WAL ---- */
@@ -209,7 +294,7 @@ static void on_wal_end(struct host *h, const struct host_reply *r, void *arg)
 	struct progress *p = arg;
 	struct files_wal_last last;
 	(void)h;
-	p->end_request = 0;
+	p->request = 0;
 	if (r->code != ANSWER_OK || r->data_len != sizeof(last))
 		return;
 	memcpy(&last, r->data, sizeof(last));
@@ -230,7 +315,7 @@ static bool measure_recovery(struct server *srv, int64_t now_ms)
 	if (p->start_lsn == 0 && control->checkpoint_redo < lsn + control->wal_segment_size)
 		p->start_lsn = control->checkpoint_redo;
 	if (total_is_due(p, now_ms))
-		p->end_request = host_files(&srv->host, FILES_WAL_LAST, 0, 0, 0,
+		p->request = host_files(&srv->host, FILES_WAL_LAST, 0, 0, 0,
 			control->checkpoint_tli, NULL, 0, TOTAL_MS, on_wal_end, p);
 	measure_wal(p, lsn, now_ms);
 	return true;
@@ -311,11 +396,13 @@ static bool measure(struct server *srv, int64_t now_ms)
 	case WORK_NONE: return false;
 	case WORK_BASEBACKUP: measure_basebackup(srv, now_ms); break;
 	case WORK_METHOD: break; /* a custom replica method cannot be measured */
-	case WORK_REWIND: measure_copy(srv, "finding the changed blocks", now_ms); break;
+	case WORK_REWIND: measure_rewind(srv, now_ms); break;
 	case WORK_RECOVERY: return measure_recovery(srv, now_ms);
 	case WORK_PROMOTION: measure_promotion(srv, now_ms); break;
 	case WORK_SWITCHOVER: measure_switchover(srv, now_ms); break;
 	case WORK_SHUTDOWN: set_phase(p, shutdown_phase(srv)); break;
+	case WORK_UPGRADE: set_phase(p, "running"); break;
+	case WORK_STEP: return measure_step(p, now_ms);
 	}
 	return true;
 }
@@ -329,21 +416,29 @@ static void change_work(struct server *srv, struct work work, int64_t now_ms)
 		[WORK_RECOVERY] = "WAL recovery",
 		[WORK_PROMOTION] = "promotion",
 		[WORK_SWITCHOVER] = "switchover",
-		[WORK_SHUTDOWN] = "shutdown of PostgreSQL" };
+		[WORK_SHUTDOWN] = "shutdown of PostgreSQL",
+		[WORK_UPGRADE] = "pg_upgrade" };
+	static const char *const steps[] = { [STEP_RESTORES] = "restore",
+		[STEP_COPIES] = "temporary copy",
+		[STEP_VERIFIES] = "verification",
+		[STEP_BACKS_UP] = "backup" };
 	struct progress *p = srv->progress;
 	if (p->work.kind == WORK_BASEBACKUP) {
 		pgc_done(&p->source);
 		pgc_init(&p->source, &srv->g->loop, "progress");
 	}
-	if (p->end_request != 0)
-		host_forget(&srv->host, p->end_request);
+	if (p->request != 0)
+		host_forget(&srv->host, p->request);
 	json_decref(p->in_key);
 	p->in_key = NULL;
 	p->work = work;
 	p->measured = p->total_asked = p->as_superuser = false;
-	p->start_lsn = p->end_lsn = p->end_request = 0;
+	p->start_lsn = p->end_lsn = p->request = 0;
 	p->log_at_ms = now_ms + FIRST_LOG_MS;
-	meter_init(&p->meter, names[work.kind], now_ms);
+	p->written_bytes = -1;
+	p->written_ms = now_ms;
+	meter_init(&p->meter, work.kind == WORK_STEP ? steps[work.id] : names[work.kind], now_ms);
+	p->meter.expected_ms = work.kind == WORK_UPGRADE ? p->upgrade_ms : 0;
 }
 
 static void write_log(struct progress *p, int64_t now_ms)
@@ -389,12 +484,25 @@ static void on_timer(struct loop *l, void *arg)
 void progress_follow(struct server *srv)
 {
 	struct progress *p = srv->progress;
+	read_step(srv);
 	struct work work = current_work(srv);
 	if (!is_same_work(work, p->work))
 		change_work(srv, work, clock_boot_ms());
 	/* The timer runs during every task, even with nothing to measure yet, because the task may
 	 * start an external command or a postmaster before the next HA cycle. */
-	if (p->timer.at_ms == 0 && (work.kind != WORK_NONE || srv->task != TASK_NONE))
+	if (work.kind != WORK_NONE || srv->task != TASK_NONE)
+		progress_expect_job(srv);
+}
+
+void progress_expect_upgrade(struct server *srv, int64_t duration_ms)
+{
+	srv->progress->upgrade_ms = duration_ms;
+}
+
+void progress_expect_job(struct server *srv)
+{
+	struct progress *p = srv->progress;
+	if (p != NULL && p->timer.at_ms == 0)
 		loop_timer_set(
 			&srv->g->loop, &p->timer, clock_boot_ms() + SAMPLE_MS, on_timer, srv);
 }

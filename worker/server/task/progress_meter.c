@@ -1,6 +1,7 @@
 /* See progress_meter.h. Worker process. */
 #include "worker/server/task/progress_meter.h"
 
+#include <stdio.h>
 #include <string.h>
 
 #include "common/status/catalogue.h"
@@ -15,6 +16,15 @@ void meter_init(struct meter *m, const char *operation, int64_t now_ms)
 	*m = (struct meter){
 		.operation = operation, .began_ms = now_ms, .total_bytes = METER_UNKNOWN
 	};
+}
+
+void meter_set_stage(struct meter *m, const char *stage)
+{
+	if (strcmp(m->stage, stage) == 0)
+		return;
+	snprintf(m->stage, sizeof(m->stage), "%s", stage);
+	m->sample_count = 0;
+	m->total_bytes = METER_UNKNOWN;
 }
 
 void meter_add_sample(struct meter *m, int64_t done_bytes, int64_t now_ms)
@@ -39,6 +49,8 @@ static bool is_stalled(const struct meter *m, int64_t now_ms)
 struct meter_reading meter_read(const struct meter *m, int64_t now_ms)
 {
 	struct meter_reading r = { METER_UNKNOWN, m->total_bytes, METER_UNKNOWN, METER_UNKNOWN };
+	if (m->expected_ms > 0 && now_ms < m->began_ms + m->expected_ms)
+		r.remaining_s = (m->began_ms + m->expected_ms - now_ms + 999) / 1000;
 	if (m->sample_count == 0 || m->phase[0] != '\0')
 		return r;
 	const struct meter_sample *first = m->samples, *last = &m->samples[m->sample_count - 1];
@@ -79,16 +91,33 @@ static void add_amounts(const struct meter_reading *r, struct buf *out)
 	buf_addf(out, " (%d%%)", percent < 99 ? percent : 99);
 }
 
+static void add_time_left(const struct meter_reading *r, struct buf *out)
+{
+	if (r->remaining_s == METER_UNKNOWN)
+		return;
+	buf_adds(out, ", ");
+	add_seconds(r->remaining_s * 1000, out);
+	buf_adds(out, " left");
+}
+
 void meter_text(const struct meter *m, int64_t now_ms, struct buf *out)
 {
 	struct meter_reading r = meter_read(m, now_ms);
 	buf_addf(out, "%s: ", m->operation);
 	if (r.done_bytes == METER_UNKNOWN) {
-		buf_addf(out, "%s (", m->phase[0] != '\0' ? m->phase : "running, size unknown");
+		buf_addf(out, "%s (",
+			m->phase[0] != '\0'   ? m->phase
+			: m->stage[0] != '\0' ? m->stage
+					      : "running, size unknown");
 		add_seconds(now_ms - m->began_ms, out);
 		buf_adds(out, " so far)");
+		if (m->expected_ms > 0 && r.remaining_s == METER_UNKNOWN)
+			buf_adds(out, ", longer than predicted");
+		add_time_left(&r, out);
 		return;
 	}
+	if (m->stage[0] != '\0')
+		buf_addf(out, "%s, ", m->stage);
 	add_amounts(&r, out);
 	if (is_stalled(m, now_ms)) {
 		buf_adds(out, ", no progress for ");
@@ -98,11 +127,7 @@ void meter_text(const struct meter *m, int64_t now_ms, struct buf *out)
 		text_of_bytes(r.bytes_per_s, out);
 		buf_adds(out, "/s");
 	}
-	if (r.remaining_s != METER_UNKNOWN) {
-		buf_adds(out, ", ");
-		add_seconds(r.remaining_s * 1000, out);
-		buf_adds(out, " left");
-	}
+	add_time_left(&r, out);
 }
 
 static json_t *number_or_null(int64_t value)

@@ -13,6 +13,7 @@
 #include "worker/postgres/config/render.h"
 #include "worker/postgres/operations/argv.h"
 #include "worker/postgres/operations/clone/bootstrap.h"
+#include "worker/postgres/operations/rewind/rewind_output.h"
 #include "worker/postgres/operations/source_timeouts.h"
 
 #define FILES_MS  30000
@@ -70,6 +71,8 @@ static void run_rewind(struct seq_rewind_run *s)
 			json_object_get(p->pg, "rewind"),
 			s->restore[0] != '\0' && restores_itself(p), config_inside(p) ? NULL : conf,
 			&notes);
+	/* Nothing else tells how much it will copy. */
+	argv_add(&argv, "--progress");
 	render_log_notes(&notes);
 	host_cmd_take(&cmd, &argv);
 	passfile_give(p, "rewind", &cmd);
@@ -177,6 +180,9 @@ static void look(struct seq_rewind_run *s)
 	s->good = s->co.ok;
 	if (s->good)
 		return;
+	const char *cause = rewind_output_after_progress(buf_str(&s->co.data));
+	if (cause != buf_str(&s->co.data) && cause[0] != '\0')
+		str_copy_end(s->co.note, sizeof(s->co.note), cause);
 	log_error("pg_rewind failed exit_code=%d: %s", s->co.exit_code, s->co.note);
 	snprintf(s->failure, sizeof(s->failure), "%s", s->co.note);
 	if (s->co.cancelled || !segment_to_fetch(s))
