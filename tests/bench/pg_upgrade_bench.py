@@ -20,12 +20,16 @@ from basics.util import give_to_pg_user, wait_until  # noqa: E402
 TABLES = 1000
 
 
+def table_sql(n: int, rows: int, tablespace: str) -> str:
+    return (f"CREATE TABLE t{n}(id int PRIMARY KEY, filler char(100)) TABLESPACE {tablespace}; "
+            f"INSERT INTO t{n} SELECT n, n FROM generate_series(1, {rows}) n")
+
+
 def fill(u: Upgrade, rows: int) -> None:
     leader = u.c.leader()
     with contextlib.closing(connect(leader)) as conn:
         for n in range(TABLES):
-            conn.cursor().execute("CREATE TABLE t%d(id int PRIMARY KEY, filler char(100)) TABLESPACE %s; INSERT INTO t%d SELECT n, n FROM "
-                                  "generate_series(1, %d) n" % (n, "far" if n % 10 == 0 else "pg_default", n, rows))
+            conn.cursor().execute(table_sql(n, rows, "far" if n % 10 == 0 else "pg_default"))
         conn.cursor().execute("VACUUM ANALYZE")
     print("data: %s; load average %.1f" % (leader.sql("SELECT pg_size_pretty(pg_database_size('postgres'))")[0][0], os.getloadavg()[0]))
 

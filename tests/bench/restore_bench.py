@@ -16,12 +16,16 @@ from members.incidents import edit_file  # noqa: E402
 from basics.util import Process, as_pg_user, give_to_pg_user, pg_bin, wait_until  # noqa: E402
 
 
+def restore_arguments(data: str, target: str) -> list[str]:
+    return ["--pg1-path=" + data, "--type=time", "--target=" + target, "--target-action=promote", "--archive-mode=off", "restore"]
+
+
 def alone(b: Backups, target: str) -> float:
     """Until the server accepts writes."""
     leader, data = b.c.leader(), b.base + "/alone"
     began = time.monotonic()
-    subprocess.run(["pgbackrest", "--config=%s/it.%s/pgbackrest.conf" % (leader.run, leader.name), "--stanza=it", "--pg1-path=" + data,
-                    "--type=time", "--target=" + target, "--target-action=promote", "--archive-mode=off", "restore"], check=True, **as_pg_user())
+    subprocess.run(["pgbackrest", "--config=%s/it.%s/pgbackrest.conf" % (leader.run, leader.name), "--stanza=it",
+                    *restore_arguments(data, target)], check=True, **as_pg_user())
     server = Process([pg_bin("postgres"), "-D", data, "--listen_addresses=", "--unix_socket_directories=" + b.base,
                       "--hba_file=%s/pg_hba.conf" % data], b.base + "/alone.log", **as_pg_user())
     try:
