@@ -157,34 +157,14 @@ struct goal {
 	struct run *r;
 	int64_t id;
 	enum restore_phase phase;
-	uint64_t positions; /* the sum of the LSNs of the members that do not serve yet */
+	int64_t age_ms; /* of the restore, when the wait began */
 };
-
-/* Before it streams, a replica replays the WAL that was written while it copied its files. */
-static bool replay_advances(struct goal *goal)
-{
-	struct run *r = goal->r;
-	uint64_t before = goal->positions;
-	const char *name;
-	json_t *entry;
-	goal->positions = 0;
-	json_object_foreach(parts_of_members(r), name, entry)
-	{
-		if (part_of(entry) != RESTORE_PART_NEW ||
-			json_is_true(json_object_get(entry, RESTORE_FIELD_SERVES)))
-			continue;
-		json_auto_t *own = follow_show_on(&r->f, member_find(&r->v, name));
-		goal->positions += (uint64_t)json_path_int(own, RESTORE_FIELD_POSITION);
-	}
-	return before != 0 && goal->positions > before;
-}
 
 /* The members bound their own work by backup.timeout. */
 static enum follow_step judge(void *arg, int64_t unchanged_ms)
 {
-	struct goal *goal = arg;
+	const struct goal *goal = arg;
 	struct run *r = goal->r;
-	(void)unchanged_ms;
 	if (r->r.id > goal->id)
 		fail("Another restore was started meanwhile");
 	if (r->r.id != goal->id)
@@ -194,7 +174,10 @@ static enum follow_step judge(void *arg, int64_t unchanged_ms)
 	if (has_reached(r, goal->phase))
 		return r->r.phase == RESTORE_PREPARING && lead_prepares_again(r) ? FOLLOW_WAITS
 										 : FOLLOW_DONE;
-	if (r->r.phase == RESTORE_RESTORED && replay_advances(goal))
+	/* Before it streams, a replica replays WAL since its last restartpoint, and for the target
+	 * latest all that was written during its copy. That can take as long as the preparation. */
+	if (r->r.phase == RESTORE_RESTORED && count_parts(r, RESTORE_PART_NEW, true) > 0 &&
+		unchanged_ms < goal->age_ms)
 		return FOLLOW_WORKS;
 	return r->r.phase == RESTORE_SWITCHING || count_parts(r, RESTORE_PART_RESTORING, false) > 0
 		       ? FOLLOW_WORKS
@@ -204,7 +187,8 @@ static enum follow_step judge(void *arg, int64_t unchanged_ms)
 /* False: a check was interrupted. */
 static bool wait_for(struct run *r, int64_t id, enum restore_phase phase)
 {
-	return follow_until(&r->f, judge, &(struct goal){ r, id, phase, 0 });
+	struct goal goal = { r, id, phase, clock_wall_us() / 1000 - id };
+	return follow_until(&r->f, judge, &goal);
 }
 
 static void cancel(struct run *r, int64_t id)

@@ -67,9 +67,11 @@ def test_restore_waits_for_a_replica_that_still_replays(backups, work):
     b.back_up()
     with open(work + "/slow", "w"), open(work + "/slow-fetch", "w"), OnTerminal(b.c, "restore", "--to", "latest", "--force") as run:
         b.wait_phase("preparing")
+        began = time.monotonic()
         for n in range(15):
             b.insert(n)
             n0.sql("SELECT pg_switch_wal()")
+        wait_until(lambda: run.text() and time.monotonic() > began + 60, BOUND, "the copy has taken a minute", 1)
         os.unlink(work + "/slow")
         b.wait_phase("restored")
         began = time.monotonic()
