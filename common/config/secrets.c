@@ -27,7 +27,8 @@ static void remember(struct known *known, const json_t *section, const char *val
 		known->values[known->count++] = value;
 }
 
-static void collect(const json_t *config, struct known *known)
+/* Finds the secrets that occur in the text. That test is much cheaper than the one of the key. */
+static void collect(const json_t *config, const char *text, struct known *known)
 {
 	struct {
 		json_t *object;
@@ -46,7 +47,9 @@ static void collect(const json_t *config, struct known *known)
 		if (json_is_object(value) && depth + 1 < LIMIT_JSON_DEPTH) {
 			stack[++depth].object = value;
 			stack[depth].iter = json_object_iter(value);
-		} else if (show_is_secret(key) && !str_eq(key, "password_encryption")) {
+		} else if (json_is_string(value) &&
+			   strstr(text, json_string_value(value)) != NULL && show_is_secret(key) &&
+			   !str_eq(key, "password_encryption")) {
 			remember(known, object, json_string_value(value));
 		}
 	}
@@ -121,7 +124,7 @@ void secrets_mask(const json_t *config, const char *text, struct buf *out)
 {
 	struct known known = { .count = 0 };
 	const char *copied = text, *at = text;
-	collect(config, &known);
+	collect(config, text, &known);
 	while (*at != '\0') {
 		size_t len = secret_length(&known, text, at);
 		if (len == 0) {

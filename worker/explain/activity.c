@@ -24,16 +24,28 @@
 #define ROLLBACKS_UNUSUAL_MS	3600000
 #define STATISTICS_DELAY_MS	15000 /* an idle session reports its statistics after 10 s */
 
+/* For one row of `a`. Joining the names to all sessions would cost more than reading those. */
+#define SESSION_NAMES                                                                              \
+	" 'role', pg_get_userbyid(usesysid),"                                                      \
+	" 'database', (SELECT datname FROM pg_database WHERE oid = datid)"
+
 /* An open session that could not be opened again. A line with a group, a pattern or a host name may
- * or may not apply, so it counts if it admits the client, and never as the line that rejects it. */
+ * or may not apply, so it counts if it admits the client, and never as the line that rejects it.
+ * Roles and databases that no line names are all treated alike, so one stands for them. */
 #define HBA_REJECTS                                                                                \
 	"WITH r AS (SELECT *, row_number() OVER () AS place FROM pg_hba_file_rules)"               \
 	" SELECT json_build_object('role', usename, 'database', datname, 'reason', "               \
 	"host(client_addr),"                                                                       \
-	" 'state', line_number::text) FROM (SELECT DISTINCT usename, datname, client_addr, ssl"    \
-	" FROM a JOIN pg_stat_ssl USING (pid) WHERE backend_type = 'client backend'"               \
-	" AND client_addr IS NOT NULL AND usename IS NOT NULL AND datname IS NOT NULL"             \
-	" AND application_name !~ '^(Patroni|pgregent)' LIMIT 500) c"                              \
+	" 'state', line_number::text) FROM (SELECT pg_get_userbyid(ids[1]) AS usename,"            \
+	" (SELECT datname FROM pg_database WHERE oid = ids[2]), client_addr, ssl"                  \
+	" FROM (SELECT min(ARRAY[usesysid, datid]) AS ids, client_addr, ssl FROM a"                \
+	" WHERE backend_type = 'client backend' AND client_addr IS NOT NULL"                       \
+	" AND usesysid NOT IN (SELECT usesysid FROM roles WHERE oid IS NULL)"                      \
+	" AND usesysid IS NOT NULL AND datid IS NOT NULL"                                          \
+	" AND application_name NOT LIKE ALL ('{Patroni%,pgregent%}') GROUP BY client_addr, ssl,"   \
+	" CASE WHEN pg_get_userbyid(usesysid)::text IN (SELECT unnest(user_name) FROM r)"          \
+	" THEN usesysid END, CASE WHEN datid IN (SELECT oid FROM pg_database"                      \
+	" WHERE datname::text IN (SELECT unnest(database) FROM r)) THEN datid END) g LIMIT 500) c" \
 	" LEFT JOIN LATERAL (SELECT line_number, auth_method FROM r"                               \
 	" WHERE type NOT IN ('local', CASE WHEN ssl THEN 'hostnossl' ELSE 'hostssl' END)"          \
 	" AND (auth_method <> 'reject' OR type !~ 'gss')"                                          \
@@ -66,9 +78,25 @@
 /* Sessions wait for advisory locks on purpose, and CREATE INDEX CONCURRENTLY waits for virtual
  * transactions without keeping anybody out. pg_locks has waitstart from version 14 on. A small
  * CONNECTION LIMIT is meant to be reached, and a NOLOGIN role without sessions is no longer in use.
- */
+ *
+ * The planner expects one session where there can be thousands, and the plan is kept while the
+ * catalogs grow. So large sets meet in a FULL JOIN, which is never a nested loop. Before version
+ * 12, checksum_failures is no column of its view, and refers to the outer query. */
 const char activity_query[] =
-	"WITH RECURSIVE a AS (SELECT *, clock_timestamp() AS at FROM pg_stat_activity),"
+	"WITH RECURSIVE a AS (SELECT pid, datid, usesysid, xact_start, state_change, backend_start,"
+	" clock_timestamp() AS at, backend_type, state, wait_event_type, wait_event, client_addr,"
+	" ssl, backend_xid, backend_xmin, application_name, query FROM pg_stat_get_activity(NULL)),"
+	" private AS (SELECT oid FROM pg_database"
+	" WHERE NOT has_database_privilege('public', oid, 'CONNECT')),"
+	" roles AS (SELECT r.oid, rolsuper, rolcanlogin, rolreplication, rolconnlimit, rolname, "
+	"u.*,"
+	" CASE WHEN n > 0 THEN hashtext(rolpassword) END AS checksum"
+	" FROM pg_authid r FULL JOIN (SELECT usesysid, count(*) AS n,"
+	" bool_or(datid IN (TABLE private)"
+	" AND NOT has_database_privilege(usesysid, datid, 'CONNECT')) AS shut_out,"
+	" max(backend_start) FILTER (WHERE client_addr IS NOT NULL) AS logged_in FROM a"
+	" WHERE backend_type = 'client backend' AND usesysid IS NOT NULL GROUP BY 1) u"
+	" ON usesysid = r.oid),"
 	" waiting AS (SELECT * FROM a WHERE backend_type = 'client backend' AND wait_event_type = "
 	"'Lock'"
 	" AND wait_event NOT IN ('advisory', 'virtualxid')),"
@@ -84,16 +112,16 @@ const char activity_query[] =
 	" LEFT JOIN pg_roles r ON r.oid = setrole, unnest(setconfig) s)"
 	" SELECT json_build_object("
 	"'lock', (SELECT json_build_object('count', (SELECT count(*) FROM waiting),"
-	" 'ms', (SELECT (extract(epoch FROM waited) * 1000)::bigint FROM first), 'pid', c.pid,"
-	" 'role', a.usename, 'database', a.datname, 'state', COALESCE(a.state, a.backend_type))"
+	" 'ms', (SELECT (extract(epoch FROM waited) * 1000)::bigint FROM first), 'pid', "
+	"c.pid," SESSION_NAMES ", 'state', COALESCE(a.state, a.backend_type))"
 	" FROM chain c LEFT JOIN a USING (pid) WHERE depth > 0 AND c.pid IS NOT NULL"
 	" ORDER BY depth DESC LIMIT 1),"
-	"'idle', (SELECT json_build_object('count', count(*) OVER (), 'pid', pid, 'role', usename,"
-	" 'database', datname, 'ms', (extract(epoch FROM at - state_change) * 1000)::bigint) FROM a"
+	"'idle', (SELECT json_build_object('count', count(*) OVER (), 'pid', pid," SESSION_NAMES
+	", 'ms', (extract(epoch FROM at - state_change) * 1000)::bigint) FROM a"
 	" WHERE state = 'idle in transaction' AND backend_type = 'client backend'"
 	" AND at - state_change > '2 min' ORDER BY state_change LIMIT 1),"
-	"'long', (SELECT json_build_object('pid', pid, 'role', usename, 'database', datname,"
-	" 'ms', (extract(epoch FROM at - xact_start) * 1000)::bigint) FROM a"
+	"'long', (SELECT json_build_object('pid', pid," SESSION_NAMES
+	", 'ms', (extract(epoch FROM at - xact_start) * 1000)::bigint) FROM a"
 	" WHERE backend_type = 'client backend' AND at - xact_start > '1 h' ORDER BY xact_start "
 	"LIMIT 1),"
 	"'read_only', (SELECT json_build_object('count', count(*) OVER (), 'database', datname)"
@@ -101,9 +129,9 @@ const char activity_query[] =
 	" AND name = 'default_transaction_read_only' AND value ~ '^(on|t|y|1)' ORDER BY datname "
 	"LIMIT 1),"
 	"'timeout', (" SHORT_TIMEOUT "),"
-	"'checksums', (SELECT json_build_object('database', datname, 'count', n) FROM "
-	"pg_stat_database s,"
-	" CAST(to_jsonb(s)->>'checksum_failures' AS bigint) n WHERE n > 0 ORDER BY n DESC LIMIT 1),"
+	"'checksums', (SELECT (SELECT json_build_object('database', datname,"
+	" 'count', checksum_failures) FROM pg_stat_database WHERE checksum_failures > 0"
+	" ORDER BY checksum_failures DESC LIMIT 1) FROM (SELECT 0 AS checksum_failures) absent),"
 	"'connection_limits', (SELECT json_object_agg(owner, n) FROM (SELECT 'role ' || rolname AS "
 	"owner,"
 	" rolconnlimit AS n FROM pg_roles WHERE rolconnlimit >= 0 AND NOT rolsuper UNION ALL"
@@ -123,20 +151,22 @@ const char activity_query[] =
 	" WHEN NOT rolcanlogin THEN 'it has sessions, but is NOLOGIN now'"
 	" WHEN rolconnlimit <= COALESCE(n, 0) AND (rolconnlimit = 0 OR rolconnlimit >= 10)"
 	" THEN 'its CONNECTION LIMIT of ' || rolconnlimit || ' is reached'"
-	" WHEN shut_out OR NOT rolreplication AND NOT EXISTS (SELECT FROM pg_database d"
+	" WHEN shut_out OR NOT EXISTS (SELECT FROM pg_database WHERE NOT datistemplate"
+	" AND oid NOT IN (TABLE private)) AND NOT rolreplication"
+	" AND r.oid NOT IN (SELECT grantee FROM pg_database, aclexplode(datacl)"
+	" WHERE NOT datistemplate AND privilege_type = 'CONNECT')"
+	" AND NOT EXISTS (SELECT FROM pg_database d"
 	" WHERE NOT datistemplate AND has_database_privilege(r.oid, d.oid, 'CONNECT'))"
-	" THEN 'it lacks the privilege CONNECT' END AS why"
-	" FROM pg_authid r LEFT JOIN (SELECT usesysid, count(*) AS n,"
-	" bool_or(NOT has_database_privilege(usesysid, datid, 'CONNECT')) AS shut_out FROM a"
-	" WHERE backend_type = 'client backend' GROUP BY 1) u ON usesysid = r.oid"
+	" THEN 'it lacks the privilege CONNECT' END AS why FROM roles r"
 	" WHERE NOT rolsuper AND (rolcanlogin OR n > 0)) l WHERE why IS NOT NULL ORDER BY rolname "
 	"LIMIT 1),"
 	"'closed', (SELECT json_build_object('database', datname, 'reason', CASE WHEN datallowconn"
 	" THEN 'its CONNECTION LIMIT of ' || datconnlimit || ' is reached'"
 	" ELSE 'ALLOW_CONNECTIONS is false' END) FROM pg_database d"
 	" WHERE NOT datistemplate AND (NOT datallowconn OR datconnlimit = 0 OR datconnlimit >= 10"
-	" AND datconnlimit <= (SELECT count(*) FROM a WHERE datid = d.oid"
-	" AND backend_type = 'client backend')) ORDER BY datname LIMIT 1),"
+	" AND datconnlimit <= ((SELECT jsonb_object_agg(datid, n) FROM (SELECT datid, count(*) AS n"
+	" FROM a WHERE backend_type = 'client backend' AND datid IS NOT NULL GROUP BY 1) u)"
+	" ->> d.oid::text)::int) ORDER BY datname LIMIT 1),"
 	"'hba', (" HBA_REJECTS "),"
 	"'replication', (SELECT json_build_object('reason', format("
 	"'role %I streams WAL now, but has lost %s, so no standby could connect again', rolname,"
@@ -144,22 +174,20 @@ const char activity_query[] =
 	" FROM a JOIN pg_roles r ON r.oid = usesysid WHERE backend_type = 'walsender' AND datid IS "
 	"NULL"
 	" AND NOT (rolcanlogin AND (rolreplication OR rolsuper)) LIMIT 1),"
-	"'passwords', (SELECT json_object_agg(rolname, json_build_array(hashtext(rolpassword), at))"
-	" FROM pg_authid r JOIN (SELECT usesysid, (extract(epoch FROM max(backend_start)) * "
-	"1000)::bigint"
-	" AS at FROM a WHERE backend_type = 'client backend' AND client_addr IS NOT NULL GROUP BY "
-	"1) u"
-	" ON usesysid = r.oid),"
+	"'passwords', (SELECT json_object_agg(rolname,"
+	" ARRAY[checksum, (date_part('epoch', logged_in) * 1000)::bigint])"
+	" FROM roles WHERE logged_in IS NOT NULL AND oid IS NOT NULL),"
 	"'transactions', (SELECT json_object_agg(datname, ARRAY[xact_commit, xact_rollback])"
 	" FROM pg_stat_database WHERE datname IS NOT NULL),"
-	"'inserts', (SELECT json_object_agg(datname, json_build_object('rows', tup_inserted,"
-	" 'role', usename, 'ago_ms', (extract(epoch FROM at - state_change) * 1000)::bigint))"
-	" FROM pg_stat_database LEFT JOIN (SELECT DISTINCT ON (datid) datid, usename, at, "
-	"state_change"
+	"'inserts', (SELECT json_object_agg(datname, CASE WHEN usesysid IS NULL"
+	" THEN json_build_object('rows', tup_inserted) ELSE json_build_object('rows', tup_inserted,"
+	" 'role', pg_get_userbyid(usesysid),"
+	" 'ago_ms', (date_part('epoch', at - state_change) * 1000)::bigint) END)"
+	" FILTER (WHERE datname IS NOT NULL) FROM pg_stat_database"
+	" FULL JOIN (SELECT DISTINCT ON (datid) datid, usesysid, at, state_change"
 	" FROM a WHERE state LIKE 'idle%' AND state <> 'idle in transaction'"
 	" AND query ~* '^[[:space:]]*insert[[:space:]]' AND query !~* 'select|conflict'"
-	" AND octet_length(query) < 1000 ORDER BY datid, state_change DESC) i USING (datid)"
-	" WHERE datname IS NOT NULL),"
+	" AND octet_length(query) < 1000 ORDER BY datid, state_change DESC) i USING (datid)),"
 	"'oldest_database', (SELECT json_build_object('database', datname, 'age', "
 	"age(datfrozenxid))"
 	" FROM pg_database ORDER BY age(datfrozenxid) DESC LIMIT 1),"
@@ -286,6 +314,7 @@ void activity_take(struct explain *ex, json_t *sample)
 		v, json_object_get(v->activity, "inserts"), json_object_get(sample, "inserts"));
 	json_decref(v->activity);
 	v->activity = sample;
+	v->activity_ms = v->asked_ms;
 	if (pid == 0)
 		return;
 	/* A standby's statistics say nothing about the application. */

@@ -51,9 +51,20 @@ static bool is_ignored(const struct conditions *cs, enum entry_id id)
 	return false;
 }
 
+/* Hundreds of slots can have the same condition, and building its fields takes long. */
+static bool is_full_of_other_slots(const struct conditions *cs, enum entry_id id, const char *slot)
+{
+	unsigned others = 0;
+	for (unsigned i = 0; slot != NULL && i < cs->count; i++)
+		others += cs->rows[i].id == id &&
+			  !str_eq(json_string_value(json_object_get(cs->rows[i].fields, "slot")),
+				  slot);
+	return others == CONDITIONS_PER_ENTRY;
+}
+
 void conditions_hold(struct conditions *cs, enum entry_id id, const struct fields *values)
 {
-	if (is_ignored(cs, id))
+	if (is_ignored(cs, id) || is_full_of_other_slots(cs, id, values->slot))
 		return;
 	json_auto_t *fields = journal_fields(cs->g, id, values);
 	struct condition *c = fields != NULL ? row_for(cs, id, fields) : NULL;

@@ -46,7 +46,7 @@ struct vitals {
 	bool has_commit_module; /* PostgreSQL could load it */
 	json_t *sample;		/* owned; NULL = none of the running postmaster */
 	json_t *activity;	/* the same for the query of activity.c */
-	int64_t sampled_ms, asked_ms;
+	int64_t sampled_ms, activity_ms, asked_ms;
 	int64_t checkpointer_pid, crashed_ms, crashes; /* of backends, in close succession */
 	uint64_t checkpointer_generation;
 	struct rollbacks {

@@ -182,14 +182,14 @@ static void add_postgres(const struct explain *ex, json_t *out)
 	json_object_set_new(out, "reloading", json_boolean(upkeep_reloading(srv)));
 	json_object_set_new(out, "standbys", standbys_of(ex->store->c, f));
 	json_object_set_new(out, "missing_standbys", json_integer(missing_standbys(f)));
-	json_object_set_new(out, "slots", slots_of(f));
+	json_object_set_new(out, "slots", json_array());
 	json_object_set_new(out, "archive", archive_of(ex));
 	json_object_set_new(out, "backups", backup_report(srv));
 	json_object_set_new(out, "verification", verification_report(srv));
 	json_object_set_new(out, "disk", disk_of(&srv->disk.space));
 }
 
-static json_t *member_report(const struct explain *ex)
+static json_t *report_without_slots(const struct explain *ex)
 {
 	const struct store *st = ex->store;
 	int64_t now_ms = clock_boot_ms();
@@ -225,6 +225,13 @@ static json_t *member_report(const struct explain *ex)
 	return out;
 }
 
+static json_t *member_report(const struct explain *ex)
+{
+	json_t *out = report_without_slots(ex);
+	json_object_set_new(out, "slots", slots_of(&ex->server->probe.facts));
+	return out;
+}
+
 static json_t *status_with(const struct explain *ex, const json_t *own)
 {
 	struct status_source source = { .scope = ex->g->welcome.scope,
@@ -252,10 +259,11 @@ static json_t *cluster_status(const struct explain *ex)
 	return status_with(ex, own);
 }
 
-/* No request has renewed the checks, so their age is no reason for doubt. */
+/* No request has renewed the checks, so their age is no reason for doubt. The assessment does not
+ * read the list of slots, which can be most of a report. */
 json_t *report_standing_status(const struct explain *ex)
 {
-	json_auto_t *own = member_report(ex);
+	json_auto_t *own = report_without_slots(ex);
 	const char *name;
 	json_t *check;
 	json_object_foreach(json_object_get(own, "service_checks"), name, check)

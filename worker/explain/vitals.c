@@ -10,6 +10,7 @@
 #include "worker/server/backup/backup.h"
 
 #define QUERY_MS	 3000
+#define OVERDUE_MS	 30000 /* a sample outlasts timeouts for so long after the next was due */
 #define INTERVAL_CYCLES	 6
 #define RELOAD_CYCLES	 3 /* the files are written and read some time after the change */
 #define CLIENTS_PERCENT	 95
@@ -18,15 +19,17 @@
 /* pg_file_settings also reports a valid value that needs a restart as an error. The value of a
  * string setting is left out, because it may be a secret. */
 static const char query[] =
-	"WITH a AS (SELECT * FROM pg_catalog.pg_stat_activity),"
+	"WITH a AS (SELECT datid, usesysid, backend_type, client_addr, query_start, wait_event,"
+	" wait_event_type FROM pg_catalog.pg_stat_get_activity(NULL)),"
 	" files AS (SELECT * FROM pg_catalog.pg_file_settings)"
 	" SELECT pg_catalog.json_build_object("
 	"'clients', (SELECT pg_catalog.count(*) FROM a WHERE backend_type = 'client backend'),"
-	"'holder', (SELECT pg_catalog.json_build_object('role', usename, 'database', datname,"
-	" 'client', COALESCE(pg_catalog.host(client_addr), 'a local socket'), 'count', "
-	"pg_catalog.count(*))"
-	" FROM a WHERE backend_type = 'client backend' GROUP BY usename, datname, client_addr"
-	" ORDER BY pg_catalog.count(*) DESC, usename LIMIT 1),"
+	"'holder', (SELECT pg_catalog.json_build_object("
+	"'role', pg_catalog.pg_get_userbyid(usesysid),"
+	" 'database', (SELECT datname FROM pg_catalog.pg_database WHERE oid = datid),"
+	" 'client', COALESCE(pg_catalog.host(client_addr), 'a local socket'), 'count', n)"
+	" FROM (SELECT usesysid, datid, client_addr, pg_catalog.count(*) AS n FROM a"
+	" WHERE backend_type = 'client backend' GROUP BY 1, 2, 3 ORDER BY n DESC, 1 LIMIT 1) most),"
 	"'client_limit', pg_catalog.current_setting('max_connections')::int"
 	" - COALESCE(pg_catalog.current_setting('reserved_connections', true)::int, 0)"
 	" - pg_catalog.current_setting('superuser_reserved_connections')::int,"
@@ -86,6 +89,16 @@ static void end_sampling(struct explain *ex)
 	explain_checked(ex);
 }
 
+/* A timeout on a busy server disproves nothing that the last sample of that server has shown. */
+static bool keeps_last_sample(const struct explain *ex, const struct pgc *c, enum pgc_failure f)
+{
+	const struct vitals *v = &ex->vitals;
+	bool timed_out = f == PGC_TIMEOUT || (f == PGC_STATEMENT && str_eq(c->sqlstate, "57014"));
+	return timed_out && v->activity != NULL && v->checkpointer_generation == v->generation &&
+	       clock_boot_ms() - v->activity_ms <
+		       INTERVAL_CYCLES * ex->g->set.loop_wait_ms + OVERDUE_MS;
+}
+
 static void on_module(struct pgc *c, enum pgc_failure f, PGresult *res, const char *text, void *arg)
 {
 	struct explain *ex = arg;
@@ -102,13 +115,17 @@ static void on_activity(
 	struct pgc *c, enum pgc_failure f, PGresult *res, const char *text, void *arg)
 {
 	struct explain *ex = arg;
+	if (keeps_last_sample(ex, c, f)) {
+		end_sampling(ex);
+		return;
+	}
 	json_t *activity = sample_of(&ex->vitals, f, res, text);
 	bool goes_on = activity != NULL && ex->server->pg.major >= COMMIT_MODULE_MAJOR_MIN;
 	ex->vitals.error_logged &= activity == NULL;
 	ex->vitals.failed &= activity == NULL;
 	activity_take(ex, activity);
-	if (!goes_on || pgc_exec(c, module_query, NULL, 0, clock_boot_ms() + QUERY_MS, on_module,
-				ex, NULL) != ERR_OK)
+	if (!goes_on || pgc_exec_prepared(c, "module", module_query, clock_boot_ms() + QUERY_MS,
+				on_module, ex, NULL) != ERR_OK)
 		end_sampling(ex);
 }
 
@@ -116,6 +133,10 @@ static void on_result(struct pgc *c, enum pgc_failure f, PGresult *res, const ch
 {
 	struct explain *ex = arg;
 	struct vitals *v = &ex->vitals;
+	if (keeps_last_sample(ex, c, f)) {
+		end_sampling(ex);
+		return;
+	}
 	json_t *sample = sample_of(v, f, res, text);
 	v->archiver_idle =
 		v->sample != NULL && sample != NULL &&
@@ -124,8 +145,9 @@ static void on_result(struct pgc *c, enum pgc_failure f, PGresult *res, const ch
 	v->sample = sample;
 	v->sampled_ms = v->asked_ms;
 	archive_queue_unblock(ex->server, json_path_str(sample, "archive.failed_wal"));
-	if (sample == NULL || pgc_exec(c, activity_query, NULL, 0, clock_boot_ms() + QUERY_MS,
-				      on_activity, ex, NULL) != ERR_OK) {
+	if (sample == NULL ||
+		pgc_exec_prepared(c, "activity", activity_query, clock_boot_ms() + QUERY_MS,
+			on_activity, ex, NULL) != ERR_OK) {
 		activity_take(ex, NULL);
 		end_sampling(ex);
 	}
@@ -139,7 +161,8 @@ void vitals_ask(struct explain *ex)
 	if (v->runs || !ex->server->probe.facts.valid || conn->state != PGC_IDLE ||
 		ex->server->task != TASK_NONE)
 		return;
-	v->runs = pgc_exec(conn, query, NULL, 0, now_ms + QUERY_MS, on_result, ex, NULL) == ERR_OK;
+	v->runs = pgc_exec_prepared(
+			  conn, "vitals", query, now_ms + QUERY_MS, on_result, ex, NULL) == ERR_OK;
 	v->asked_ms = now_ms;
 	v->generation = ex->server->host.pg.generation;
 }
@@ -261,5 +284,6 @@ void detect_vitals(struct explain *ex)
 	if (json_path_str(sample, "unsafe") != NULL)
 		condition_holds(
 			cs, CONDITION_NOT_CRASH_SAFE, .setting = json_path_str(sample, "unsafe"));
+	cs->observed_ms = ex->vitals.activity_ms;
 	detect_activity(ex);
 }

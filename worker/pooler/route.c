@@ -483,8 +483,8 @@ static void check(struct loop *l, void *arg)
 	const char *sql = set->limit_connections || set->list_databases ? CHECK_WITH_DATABASES_SQL
 									: CHECK_SQL;
 	if ((r->conn.state == PGC_CLOSED && !set_parameters(pool)) ||
-		pgc_exec(&r->conn, sql, NULL, 0, clock_boot_ms() + CHECK_TIMEOUT_MS, on_checked,
-			pool, &err) != ERR_OK)
+		pgc_exec_prepared(&r->conn, "route", sql, clock_boot_ms() + CHECK_TIMEOUT_MS,
+			on_checked, pool, &err) != ERR_OK)
 		check_in(pool, CHECK_MS);
 }
 

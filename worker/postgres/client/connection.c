@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "common/core/clock.h"
+#include "common/core/hash.h"
 #include "common/core/invariant.h"
 #include "common/core/log.h"
 #include "common/core/str.h"
@@ -51,13 +52,15 @@ static void drop_connection(struct pgc *c)
 		c->conn = NULL;
 	}
 	c->state = PGC_CLOSED;
-	c->by_walsender = false;
+	c->by_walsender = c->preparing = false;
+	c->prepared_count = 0;
 }
 
 static void drop_statement(struct pgc *c)
 {
 	free(c->sql);
 	c->sql = NULL;
+	c->name = NULL;
 	for (unsigned i = 0; i < c->arg_count; i++)
 		free(c->args[i]);
 	c->arg_count = 0;
@@ -222,6 +225,24 @@ static void fail_connect(struct pgc *c)
 	finish(c, f, NULL, text);
 }
 
+/* Preparing takes a round trip, for which the first statement of a session should not wait. That
+ * also covers a walsender, which cannot prepare and gets only one statement. */
+static int send_prepared(struct pgc *c)
+{
+	char name[LIMIT_NAME];
+	uint64_t hash = hash_add_str(hash_add_str(HASH_START, c->name), c->sql);
+	unsigned i = 0;
+	while (i < c->prepared_count && c->prepared[i] != hash)
+		i++;
+	if (c->is_retry || i == PGC_PREPARED_MAX)
+		return PQsendQuery(c->conn, c->sql);
+	snprintf(name, sizeof(name), "pgregent_%s_%u", c->name, i);
+	c->prepared[i] = hash;
+	c->preparing = i == c->prepared_count;
+	return c->preparing ? PQsendPrepare(c->conn, name, c->sql, 0, NULL)
+			    : PQsendQueryPrepared(c->conn, name, 0, NULL, NULL, NULL, 0);
+}
+
 static bool submit(struct pgc *c)
 {
 	const char *values[ARRAY_LEN(c->args)];
@@ -230,8 +251,9 @@ static bool submit(struct pgc *c)
 	c->state = PGC_BUSY;
 	/* Statements with parameters go by the extended protocol; others may hold several commands.
 	 */
-	int ok = c->arg_count > 0 ? PQsendQueryParams(c->conn, c->sql, (int)c->arg_count, NULL,
-					    values, NULL, NULL, 0)
+	int ok = c->arg_count > 0  ? PQsendQueryParams(c->conn, c->sql, (int)c->arg_count, NULL,
+					     values, NULL, NULL, 0)
+		 : c->name != NULL ? send_prepared(c)
 		 : str_starts(c->sql, "EXECUTE ") /* spares the server its parser */
 			 ? PQsendQueryPrepared(c->conn, c->sql + 8, 0, NULL, NULL, NULL, 0)
 			 : PQsendQuery(c->conn, c->sql);
@@ -380,6 +402,15 @@ static void answer(struct pgc *c)
 		return;
 	}
 	ExecStatusType st = PQresultStatus(res);
+	bool prepared = c->preparing && st == PGRES_COMMAND_OK;
+	c->preparing = false;
+	if (prepared) {
+		PQclear(res);
+		c->prepared_count++;
+		if (!submit(c))
+			on_broken(c);
+		return;
+	}
 	if (st == PGRES_TUPLES_OK || st == PGRES_COMMAND_OK) {
 		c->sqlstate[0] = '\0';
 		finish(c, PGC_OK, res, "");
@@ -391,6 +422,12 @@ static void answer(struct pgc *c)
 	copy_line(text, sizeof(text), message != NULL ? message : PQresultErrorMessage(res));
 	str_copy_or_empty(c->sqlstate, sizeof(c->sqlstate), state);
 	bool dead = PQstatus(c->conn) == CONNECTION_BAD;
+	/* A proxy has changed the session, or a cancelled PREPARE has taken effect after all. */
+	if (c->name != NULL && !c->is_retry && (str_eq(state, "26000") || str_eq(state, "42P05"))) {
+		PQclear(res);
+		on_broken(c);
+		return;
+	}
 	if (dead)
 		drop_connection(c);
 	finish(c, dead ? PGC_CONNECT : PGC_STATEMENT, res, text);
@@ -564,6 +601,14 @@ enum err_code pgc_exec(struct pgc *c, const char *sql, const char *const *args, 
 	if (!sent_at_once(c))
 		loop_timer_set(c->loop, &c->timer, clock_boot_ms(), on_start, c);
 	return ERR_OK;
+}
+
+enum err_code pgc_exec_prepared(struct pgc *c, const char *static_name, const char *sql,
+	int64_t deadline_ms, pgc_fn fn, void *arg, struct err *err)
+{
+	if (!c->want_reply)
+		c->name = static_name;
+	return pgc_exec(c, sql, NULL, 0, deadline_ms, fn, arg, err);
 }
 
 static void on_closed(struct loop *l, void *arg)

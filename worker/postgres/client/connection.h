@@ -11,7 +11,8 @@
 #include "common/core/limits.h"
 #include "common/core/loop.h"
 
-#define PGC_PARAMS_MAX 56
+#define PGC_PARAMS_MAX	 56
+#define PGC_PREPARED_MAX 8 /* further statements of a session are planned each time */
 
 /* Connection parameters; owned by its holder, values copied in. */
 struct pgc_params {
@@ -59,7 +60,11 @@ struct pgc {
 	/* Optional: the server has closed the connection while no statement was under way. */
 	void (*on_idle_lost)(void *arg);
 	void *on_idle_lost_arg;
+	uint64_t prepared[PGC_PREPARED_MAX]; /* hashes of the statements that this session has */
+	unsigned prepared_count;
+	bool preparing;
 	/* the one statement */
+	const char *name; /* static; NULL = it is not to be prepared */
 	char *sql;
 	char *args[8];
 	unsigned arg_count;
@@ -90,5 +95,9 @@ bool pgc_busy(const struct pgc *c);
  * connection. ERR_STATE: busy. */
 MUST_USE enum err_code pgc_exec(struct pgc *c, const char *sql, const char *const *args,
 	unsigned arg_count, int64_t deadline_ms, pgc_fn fn, void *arg, struct err *err);
+/* The same for a single statement without parameters that is repeated all the time. PostgreSQL
+ * plans it once for each session. */
+MUST_USE enum err_code pgc_exec_prepared(struct pgc *c, const char *static_name, const char *sql,
+	int64_t deadline_ms, pgc_fn fn, void *arg, struct err *err);
 /* Close now; a pending statement fails with PGC_CONNECT from the next loop turn. */
 void pgc_close(struct pgc *c);

@@ -268,14 +268,7 @@ static void on_answer(struct pgc *c, enum pgc_failure f, PGresult *res, const ch
 {
 	struct probe *p = arg;
 	struct err err = ERR_INIT;
-	bool stale = p->asked_generation != p->generation, was_prepared = p->sent_prepared;
-	p->is_prepared = was_prepared && f == PGC_OK;
-	p->sent_prepared = false;
-	/* A connection that was opened again on the way does not have the prepared statement. */
-	if (!stale && was_prepared && f == PGC_STATEMENT &&
-		pgc_exec(c, p->sql.text, NULL, 0, p->asked_at_ms + p->timeout_ms, on_answer, p,
-			&err) == ERR_OK)
-		return;
+	bool stale = p->asked_generation != p->generation;
 	if (!stale && f == PGC_OK && probe_take_row(res, &p->facts, &err) != ERR_OK) {
 		f = PGC_STATEMENT;
 		text = err.text;
@@ -315,7 +308,6 @@ static bool make_sql(struct probe *p)
 	AUTO(buf) sql = BUF_INIT(SQL_BYTES);
 	probe_sql(&sql, p->major, p->want_slots, p->slots_first);
 	p->sql.slots_first_id = first_id;
-	p->is_prepared = false;
 	free(p->sql.text);
 	p->sql.text = sql.failed ? NULL : strdup(buf_str(&sql));
 	p->sql.major = p->major;
@@ -337,20 +329,6 @@ uint64_t probe_slots_first(struct probe *p, const char *names)
 	return hash_add_str(HASH_START, names);
 }
 
-/* Returns the text to send, which may be kept in scratch. */
-static const char *choose_statement(struct probe *p, struct buf *scratch)
-{
-	static const char execute[] = "EXECUTE pgregent_facts";
-	p->sent_prepared = p->in_switchover && p->conn.state == PGC_IDLE && !p->conn.by_walsender;
-	if (p->sent_prepared && p->is_prepared)
-		return execute;
-	if (p->sent_prepared)
-		buf_addf(scratch, "DEALLOCATE ALL; PREPARE pgregent_facts AS %s; %s", p->sql.text,
-			execute);
-	p->sent_prepared = p->sent_prepared && !scratch->failed;
-	return p->sent_prepared ? buf_str(scratch) : p->sql.text;
-}
-
 void probe_ask(struct probe *p)
 {
 	if (p->generation == 0 || p->conn.params.count == 0)
@@ -365,9 +343,8 @@ void probe_ask(struct probe *p)
 	}
 	struct err err = ERR_INIT;
 	int64_t now_ms = clock_boot_ms();
-	AUTO(buf) scratch = BUF_INIT(SQL_BYTES + 128);
-	if (pgc_exec(&p->conn, choose_statement(p, &scratch), NULL, 0, now_ms + p->timeout_ms,
-		    on_answer, p, &err) != ERR_OK) {
+	if (pgc_exec_prepared(&p->conn, "facts", p->sql.text, now_ms + p->timeout_ms, on_answer, p,
+		    &err) != ERR_OK) {
 		log_error("fact query: %s", err.text);
 		return;
 	}

@@ -17,11 +17,9 @@ struct probe {
 	int32_t major;	     /* of the data directory; decides the text of the statement */
 	bool want_slots;
 	char *slots_first; /* see probe_slots_first(); owned */
-	/* A switchover is under way, so clients wait for each query. The statement is then
-	 * prepared, because planning it takes longer than running it, and the connection for
+	/* A switchover is under way, so clients wait for each query. The connection for
 	 * IDENTIFY_SYSTEM is opened before the stream ends. */
 	bool in_switchover, identity_prepared;
-	bool sent_prepared, is_prepared; /* the query that is out; the one that was answered last */
 	/* The statement that was sent last, and what it was made for. */
 	struct {
 		char *text;

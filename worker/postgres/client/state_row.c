@@ -63,7 +63,8 @@ static void settings_sql(struct buf *out, int32_t major)
 	buf_adds(out, ")) END");
 }
 
-/* Each row has the number of all slots. The names of `first` are compared by a hash table. */
+/* Each row has the number of all slots. The names of `first` are compared by a hash table. A
+ * FULL JOIN is never a nested loop, even in a plan from when there were few databases. */
 static void slots_sql(struct buf *out, int32_t major, const char *first)
 {
 	buf_addf(out,
@@ -72,7 +73,7 @@ static void slots_sql(struct buf *out, int32_t major, const char *first)
 		" pg_catalog.pg_wal_lsn_diff(restart_lsn, '0/0')::bigint,"
 		" pg_catalog.pg_wal_lsn_diff(confirmed_flush_lsn, '0/0')::bigint,"
 		" xmin::text::bigint, catalog_xmin::text::bigint, %s, %s, %s,"
-		" (SELECT datname FROM pg_catalog.pg_database d WHERE d.oid = datoid)))"
+		" datname)) FILTER (WHERE total > 0)"
 		" FROM (SELECT *, pg_catalog.count(*) OVER () AS total"
 		" FROM pg_catalog.pg_get_replication_slots() WHERE NOT temporary",
 		major >= 13 ? "wal_status" : "NULL", major >= 17 ? "failover" : "false",
@@ -84,7 +85,10 @@ static void slots_sql(struct buf *out, int32_t major, const char *first)
 			"DESC,"
 			"%s slot_name",
 			first, major >= 17 ? " failover DESC," : "");
-	buf_addf(out, " LIMIT %d) listed), '[]'::json)", LIMIT_SLOTS);
+	buf_addf(out,
+		" LIMIT %d) listed FULL JOIN (SELECT oid, datname FROM pg_catalog.pg_database) d"
+		" ON d.oid = datoid), '[]'::json)",
+		LIMIT_SLOTS);
 }
 
 void probe_sql(struct buf *out, int32_t major, bool want_slots, const char *slots_first)
@@ -132,17 +136,17 @@ void probe_sql(struct buf *out, int32_t major, bool want_slots, const char *slot
 		      " FROM pg_catalog.pg_get_replication_slots() WHERE active)"
 		      " ->> s.pid::text)) FROM "
 		      "pg_catalog.pg_stat_get_wal_senders() s"
-		      " JOIN pg_catalog.pg_stat_get_activity(NULL) a ON a.pid = s.pid WHERE "
+		      " CROSS JOIN LATERAL pg_catalog.pg_stat_get_activity(s.pid) a WHERE "
 		      "s.state = 'streaming') END,"
 		      " (extract(epoch FROM pg_catalog.pg_last_xact_replay_timestamp()) * "
 		      "1000000)::bigint,"
 		      " (SELECT pg_catalog.json_agg(pg_catalog.json_build_object('usename', "
-		      "r.rolname, 'application_name', a.application_name,"
+		      "pg_catalog.pg_get_userbyid(a.usesysid),"
+		      " 'application_name', a.application_name,"
 		      " 'client_addr', a.client_addr, 'state', s.state, 'sync_state', "
 		      "s.sync_state, 'sync_priority', s.sync_priority))"
-		      " FROM pg_catalog.pg_stat_get_wal_senders() s JOIN "
-		      "pg_catalog.pg_stat_get_activity(NULL) a ON a.pid = s.pid"
-		      " LEFT JOIN pg_catalog.pg_authid r ON r.oid = a.usesysid"
+		      " FROM pg_catalog.pg_stat_get_wal_senders() s"
+		      " CROSS JOIN LATERAL pg_catalog.pg_stat_get_activity(s.pid) a"
 		      " WHERE s.pid <> pg_catalog.pg_backend_pid()),");
 	if (want_slots)
 		slots_sql(out, major, slots_first);

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "common/core/clock.h"
+#include "common/core/hash.h"
 #include "common/core/str.h"
 #include "common/core/utf8.h"
 #include "worker/postgres/client/co_sql.h"
@@ -19,8 +20,20 @@
 #define UNPAUSED     16 /* after this many databases, sleep BETWEEN_MS before each further one */
 #define BETWEEN_MS   100
 
-static const char names_sql[] = "SELECT datname FROM pg_database WHERE datallowconn"
-				" AND NOT datistemplate AND datconnlimit <> -2 ORDER BY oid";
+/* The second column has the encoding and the locale, whose columns depend on the major version. */
+static const char names_sql[] =
+	"SELECT datname, to_jsonb(d) - '{oid,datname,datdba,datacl,datconnlimit,datfrozenxid,"
+	"datminmxid}'::text[] FROM pg_database d WHERE datallowconn"
+	" AND NOT datistemplate AND datconnlimit <> -2 ORDER BY oid";
+
+/* A new session spends most of its time on loading the catalogs for its queries, so this one is as
+ * plain as it can be. It lists the libraries of C functions, and has a null if the database has an
+ * unlogged table, or a collation other than "default" (100) and "C" (950). 3456 is pg_collation. */
+static const char outline_sql[] =
+	"SELECT probin FROM pg_proc WHERE oid >= '16384' AND prolang = '13'"
+	" UNION ALL SELECT NULL FROM pg_depend WHERE refclassid = '3456'"
+	" UNION ALL SELECT NULL FROM pg_index WHERE NOT indcollation::oid[] <@ '{0,100,950}'"
+	" UNION ALL SELECT NULL FROM pg_class WHERE relpersistence = 'u'";
 
 /* The first column lists the missing libraries of C functions. It searches the same paths as
  * PostgreSQL, but loads nothing. The second is an SQL statement that tests each collation in use.
@@ -45,6 +58,7 @@ struct database_check *database_check_new(struct server *srv)
 	struct database_check *dc = calloc(1, sizeof(*dc));
 	if (dc != NULL) {
 		dc->srv = srv;
+		dc->checked_outlines = json_object();
 		pgc_init(&dc->conn, &srv->g->loop, "service check");
 		collations_init(&dc->collations, srv, &dc->conn);
 	}
@@ -92,12 +106,36 @@ static void count_unlogged(struct database_check *dc)
 /* Keeps the first fault of a run. The run goes on, because later databases have collations too. */
 static void note_lack(struct database_check *dc, const char *what, const char *text)
 {
+	dc->outline[0] = '\0';
 	if (dc->lacking_at >= 0)
 		return;
 	char reason[sizeof(dc->lack) + 64];
 	snprintf(reason, sizeof(reason), "%s%.400s", what, text);
 	utf8_copy(dc->lack, sizeof(dc->lack), reason);
 	dc->lacking_at = dc->at;
+}
+
+/* Takes the result of outline_sql. Databases with the same outline need the same of this machine,
+ * so a run checks only the first one in full. */
+static bool is_like_a_checked_one(struct database_check *dc)
+{
+	const PGresult *res = dc->co.res;
+	uint64_t hash = hash_add_str(HASH_START, PQgetvalue(dc->names, dc->at, 1));
+	dc->outline[0] = '\0';
+	for (int i = 0; i < PQntuples(res); i++) {
+		if (PQgetisnull(res, i, 0))
+			return false;
+		hash = hash_add_str(hash, PQgetvalue(res, i, 0));
+	}
+	snprintf(dc->outline, sizeof(dc->outline), "%llx", (unsigned long long)hash);
+	return json_object_get(dc->checked_outlines, dc->outline) != NULL;
+}
+
+static void take_needs(struct database_check *dc)
+{
+	count_unlogged(dc);
+	if (!PQgetisnull(dc->co.res, 0, 0))
+		note_lack(dc, "its functions need the library ", PQgetvalue(dc->co.res, 0, 0));
 }
 
 /* If a database lacks a library or a locale, dc->lacking_at is its row in dc->names. Otherwise
@@ -125,12 +163,21 @@ static void run_step(struct co *co)
 			co_sleep(co, BETWEEN_MS);
 			CO_WAIT(co);
 		}
-		ask(dc, PQgetvalue(dc->names, dc->at, 0), needs_sql);
+		ask(dc, PQgetvalue(dc->names, dc->at, 0), outline_sql);
 		CO_WAIT(co);
+		if (co->ok && is_like_a_checked_one(dc)) {
+			dc->cleared = dc->cleared || is_named_by_result(dc, dc->at);
+			dc->collations_read++;
+			continue;
+		}
+		if (co->ok) {
+			ask(dc, NULL, needs_sql);
+			CO_WAIT(co);
+		}
 		if (co->ok)
-			count_unlogged(dc);
-		if (co->ok && !PQgetisnull(co->res, 0, 0))
-			note_lack(dc, "its functions need the library ", PQgetvalue(co->res, 0, 0));
+			take_needs(dc);
+		else
+			dc->outline[0] = '\0';
 		if (co->ok && !PQgetisnull(co->res, 0, 1)) {
 			{
 				AUTO_FREE char *sql = strdup(PQgetvalue(co->res, 0, 1));
@@ -146,6 +193,8 @@ static void run_step(struct co *co)
 		collations_read(co, &dc->collations, PQgetvalue(dc->names, dc->at, 0));
 		CO_WAIT(co);
 		dc->collations_read += co->ok;
+		if (co->ok && dc->outline[0] != '\0')
+			json_object_set_new(dc->checked_outlines, dc->outline, json_true());
 	}
 	CO_END(co);
 }
@@ -185,6 +234,7 @@ static void begin_after(struct database_check *dc, int64_t age_ms)
 	dc->runs = true;
 	dc->run_generation = dc->generation;
 	dc->lacking_at = -1;
+	json_object_clear(dc->checked_outlines);
 	dc->counted.count = dc->collations_read = 0;
 	collations_begin_run(&dc->collations);
 	co_start(&dc->co, &dc->srv->host, run_step, on_run, dc);

@@ -24,6 +24,8 @@ struct database_check {
 	struct seq_tls_files tls;
 	struct unlogged_tables counted; /* unlogged tables found so far in the current run */
 	int at;
+	char outline[17]; /* a hash of what that database needs; "" = it stands for no other */
+	json_t *checked_outlines; /* an object with those that have passed in this run; owned */
 	int lacking_at; /* row of the current run's first database that lacks something; -1 = none
 			 */
 	char lack[400];
