@@ -228,6 +228,13 @@ bench-node-loss: ## each driver's time without writes when the leader's machine 
 		$(if $(REST),--rest $(REST)) $(if $(TIMEOUT),--timeout $(TIMEOUT)) $(if $(VIP),--vip) $(if $(POOLER),--pooler) $(if $(HOLDER),--holder) \
 		$(if $(FAST),--fast-failover $(FAST) --no-switchovers) $(if $(ETCD_LEADER),--etcd-leader) $(if $(DRIVER),--driver $(DRIVER))
 .PHONY: bench-node-loss
+bench-many: deps-install ## the agent's CPU time on a primary with 300 databases and 1,000 connections; as root; MINUTES=10, TTL=120 on a busy machine
+	@$(MAKE) --no-print-directory SAN=0 all
+	@PYTHONDONTWRITEBYTECODE=1 tests/bench/many_objects.py $(if $(MINUTES),--minutes $(MINUTES)) $(if $(TTL),--ttl $(TTL))
+bench-pgbench: deps-install ## pgbench on a cluster of init, with and without its agents; as root; MINUTES=20
+	@$(MAKE) --no-print-directory SAN=0 all
+	@PYTHONDONTWRITEBYTECODE=1 tests/bench/without_agent.py $(if $(MINUTES),--minutes $(MINUTES))
+.PHONY: bench-many bench-pgbench
 bench-restore: deps-install ## a restore of three members beside pgBackRest alone; MEGABYTES=1000
 	@$(MAKE) --no-print-directory SAN=0 all
 	@PYTHONDONTWRITEBYTECODE=1 tests/bench/restore_bench.py $(if $(MEGABYTES),--megabytes $(MEGABYTES))
