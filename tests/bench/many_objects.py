@@ -43,8 +43,8 @@ def start_cluster(machines: list[Machine], ttl: int | None, **parameters: object
     first = machines[0]
     token = first.init_cluster("--pooler")
     wait_cluster([first])
-    salted = hashlib.pbkdf2_hmac("sha256", PASSWORD.encode(), salt, 1)
-    client, server = (hmac.digest(salted, key, "sha256") for key in (b"Client Key", b"Server Key"))
+    first.ok("pgregentctl", "edit-config", "--force", "--pg=autovacuum=off",
+             *([f"--set=ttl={ttl}", f"--set=retry_timeout={ttl // 3}"] if ttl else []),
              *(f"--pg={name}={value}" for name, value in parameters.items()))
     if parameters:
         wait_until(lambda: first.sql("SELECT 1 FROM pg_settings WHERE pending_restart"), 60, "a restart is pending", every=0.5)
