@@ -205,6 +205,10 @@ bench-streams: ## GET /primary with and without 100 open event streams
 	@$(MAKE) --no-print-directory SAN=0 all integration-bins
 	@PYTHONDONTWRITEBYTECODE=1 tests/bench/open_streams.py
 .PHONY: bench-streams
+bench-distance: deps-install ## a cluster of init with delay and loss, beside one without; as root; MINUTES=20 ROUND_TRIP=80 LOSS=1
+	@$(MAKE) --no-print-directory SAN=0 all
+	@PYTHONDONTWRITEBYTECODE=1 tests/bench/distant_nodes.py $(if $(MINUTES),--minutes $(MINUTES)) $(if $(ROUND_TRIP),--round-trip $(ROUND_TRIP)) $(if $(LOSS),--loss $(LOSS))
+.PHONY: bench-distance
 bench-pooler: deps-install ## errors and waits of the poolers' clients; as root; SWITCHOVERS=200 NEWEST=1 ONLY=planned
 	@$(MAKE) --no-print-directory SAN=0 all $(DEBS)/pgbouncer.ready
 	@PYTHONDONTWRITEBYTECODE=1 tests/bench/pooler_bench.py $(if $(SWITCHOVERS),--switchovers $(SWITCHOVERS)) $(if $(NEWEST),--newest) $(ONLY)
