@@ -20,9 +20,10 @@ work=$(mktemp -d "$base/pgregent-it.XXXXXX") || exit 1
 pytest=(/usr/bin/python3 -B -m pytest -p no:cacheprovider -q --no-header -rfEsx)
 if [ "${1:-}" = --quick ]; then
 	mapfile -t tests < <(awk '/^[a-z]/ {print "tests/integration/" $1}' tests/integration/quick.txt)
-	jobs=${JOBS:-$((2 * $(nproc)))}
-	# The life test is the longest, and two more processes share the other tests that need root. Unlike load, loadgroup hands out the tests one by one, in their order.
-	distribution=loadgroup root_jobs=(-n 3 --dist loadgroup)
+	# Five clusters keep two processors busy. More would end no sooner, and would starve each other until leases expire.
+	jobs=${JOBS:-$((3 * $(nproc) / 2))}
+	# The life test is the longest, and a second process runs the other tests that need root. Unlike load, loadgroup hands out the tests one by one, in their order.
+	distribution=loadgroup root_jobs=(-n 2 --dist loadgroup)
 else
 	tests=("${@:2}")
 	# Some tests of the whole suite keep a processor busy, and others have tight time limits.
