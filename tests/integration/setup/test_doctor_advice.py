@@ -7,7 +7,7 @@ import psycopg2
 import pytest
 
 from basics.util import BUILD, wait_until
-from features.one_address import VIP, install_authorities, wait_holder
+from features.one_address import VIP, install_authorities, holders
 from members.released import BUILT, install, require_release
 from namespaces.machines import CONFIG, connect, create_application, machines_on_bridge, wait_cluster
 
@@ -130,5 +130,6 @@ def test_a_cluster_of_0_2_0_gets_what_it_lacks(work):
             m.ok("pkill", "-TERM", "-x", "pgregent")
             m.agent.wait(60)
             m.start("pgregent", CONFIG)
-        wait_holder(machines, wait_cluster(machines))
+        wait_cluster(machines)
+        wait_until(lambda: len(holders(machines)) == 1, 40, "one of the poolers has the address", every=0.2)
         wait_login(machines, host=VIP)

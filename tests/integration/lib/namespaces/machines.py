@@ -10,6 +10,7 @@ import subprocess
 
 import psycopg2
 
+from basics import servers
 from namespaces.own_network import ip, own_network
 from basics.util import BUILD, PG_USER, descendants, give_to_pg_user, pg_bin, program, wait_until
 
@@ -20,6 +21,9 @@ BOOT = """mount --bind {disk}/etc /etc; mount --bind {disk}/var/lib /var/lib; mo
 mount -t tmpfs cgroup /sys/fs/cgroup; echo {memory} >/sys/fs/cgroup/memory.max
 install -d -o postgres /run/postgresql; echo {name} >/proc/sys/kernel/hostname; echo; read -r _
 ip link set lo up; ip address add {address}/24 dev eth0; ip link set eth0 up; echo; read -r _"""
+# init prefers the newest version in Debian's directory to the one in PATH.
+INSTALL = """mkdir /run/installed; ln -s {programs} /run/installed
+mount -t overlay -o lowerdir=/run/installed:/usr/lib/postgresql overlay /usr/lib/postgresql"""
 PASSWORD = "app-secret"
 
 
@@ -48,6 +52,8 @@ class Machine:
         ip("link", "set", "dev", self.name, "master", "switch", "up")
         self.unshare.stdin.write(b"\n")
         assert self.unshare.stdout.readline() == b"\n"
+        if servers.NEWEST and servers.major() > servers.INSTALLED_MAJOR:
+            self.ok("sh", "-ec", INSTALL.format(programs=os.path.dirname(os.path.dirname(pg_bin("postgres")))))
 
     def power_off(self):
         """The link goes first, so that no peer gets a FIN or RST."""
