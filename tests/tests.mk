@@ -164,6 +164,10 @@ deps: $(PAGES) ## check includes, libraries and calls against the layers
 docs: $(PAGES) ## rewrite the pages of the manual that are generated from the code
 	@set -e; for p in $(PAGES); do name=$${p##*/}; $$p >docs/reference/$${name%_page}.md; done
 
+.PHONY: manifests
+manifests: $(DEBS)/helm.ready ## rewrite the plain manifests of docker/kubernetes from the Helm chart
+	@tests/docs/manifests.sh $(DEBS)/helm/helm docker/kubernetes
+
 .PHONY: deps-install integration-released test unit unit-run unit-bins integration-bins integration-debs integration-versions sim-bin sim sim-run sim-long sim-nightly sim-mutations integration fuzz lint deps docs
 
 # The search includes guard.c itself and runs without sanitizers, for depth; test_guard runs with them.

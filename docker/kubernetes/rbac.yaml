@@ -1,14 +1,15 @@
+# "make manifests" writes this file from the Helm chart.
 # The rights of the members, in the namespace of their pods. With ConfigMaps instead of Endpoints (use_endpoints: false) write configmaps
 # where endpoints stands; services are not needed then.
 apiVersion: v1
 kind: ServiceAccount
 metadata:
-  name: pgregent
+  name: "pgregent"
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
-  name: pgregent
+  name: "pgregent"
 rules:
 - apiGroups: [""]
   resources: [endpoints]
@@ -25,11 +26,11 @@ rules:
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
-  name: pgregent
+  name: "pgregent"
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
-  name: pgregent
+  name: "pgregent"
 subjects:
 - kind: ServiceAccount
-  name: pgregent
+  name: "pgregent"

@@ -42,6 +42,10 @@ integration-debs-full: $(DEBS)/pg15.8.ready
 $(DEBS)/kube.ready: tests/fetch/conda-kube.sh
 	@tests/fetch/conda-kube.sh $(DEBS)/kube
 	@[ -e $(DEBS)/kube.unavailable ] || touch $@
+integration-debs-full: $(DEBS)/helm.ready
+$(DEBS)/helm.ready: tests/fetch/conda-helm.sh
+	@tests/fetch/conda-helm.sh $(DEBS)/helm
+	@[ -e $(DEBS)/helm.unavailable ] || touch $@
 # A pgBackRest that knows PostgreSQL 17, and an S3 server.
 integration-debs-full: $(DEBS)/pgbackrest.ready $(DEBS)/pgbackrest-newest.ready $(DEBS)/seaweedfs.ready
 $(DEBS)/seaweedfs.ready: tests/fetch/conda-seaweedfs.sh

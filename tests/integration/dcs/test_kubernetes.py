@@ -388,14 +388,14 @@ def test_manifests(server, work):
     env = dict(os.environ, PATRONI_NAME="shop-0", PATRONI_SUPERUSER_PASSWORD="x", PATRONI_REPLICATION_PASSWORD="x",
                PATRONI_SUPERUSER_USERNAME="postgres", PATRONI_REPLICATION_USERNAME="standby", PATRONI_KUBERNETES_NAMESPACE=server.namespace,
                PATRONI_KUBERNETES_POD_IP="10.0.0.9", PATRONI_KUBERNETES_CONTEXT=server.section_at(server.client)["context"],
-               PATRONI_RESTAPI_CONNECT_ADDRESS="10.0.0.9:8008", PATRONI_POSTGRESQL_CONNECT_ADDRESS="10.0.0.9:5432")
+               PGREGENT_CONTAINER="1", POD_IP="10.0.0.9", PATRONI_POSTGRESQL_BIN_DIR=os.path.dirname(pg_bin("postgres")))
     for kind, text in [d for name in ("rbac.yaml", "statefulset.yaml") for d in documents(os.path.join(ROOT, "docker/kubernetes", name))]:
         if kind in ("ServiceAccount", "Role", "RoleBinding"):
             continue  # the members of these tests live by them
         server.make(kind, text, "?dryRun=All&fieldValidation=Strict")
         if kind == "StatefulSet":
             # The tool in a pod: the same environment, and the file where the manifest names one for it.
-            if "{name: PATRONICTL_CONFIG_FILE, value: /etc/pgregent/pgregent.yml}" in text:
+            if "{name: PATRONICTL_CONFIG_FILE, value: /etc/pgregent}" in text:
                 env["PATRONICTL_CONFIG_FILE"] = conf
             r = subprocess.run([program("pgregentctl"), "list"], env=env, capture_output=True, text=True, timeout=30)
             assert r.returncode == 0 and "Cluster: shop" in r.stdout, r.stdout + r.stderr
@@ -403,6 +403,6 @@ def test_manifests(server, work):
             continue
         made = server.make(kind, text, "?dryRun=All")
         with open(conf, "w") as f:
-            f.write(made["data"]["pgregent.yml"].replace("/usr/lib/postgresql/15/bin", os.path.dirname(pg_bin("postgres"))))
+            f.write(made["data"]["pgregent.yml"])
         r = subprocess.run([program("pgregent"), "--validate-config", conf], env=env, capture_output=True, text=True, timeout=30)
         assert r.returncode == 0, r.stdout + r.stderr

@@ -80,16 +80,12 @@ class Namespace:
 
 
 class Pod:
+    namespaces = ["--mount", "--uts"]
+
     def __init__(self, space: Namespace, name: str, labels: dict[str, str], subdomain: str = "pods"):
         self.space, self.name, self.address = space, name, ADDRESSES[len(space.pods)]
         self.dir, self.proc, self.env = f"{space.work}/{name}", None, {}
-        space.pods.append(self)
-        with open(space.server.dir + "/ca.crt") as f:
-            write(f"{self.dir}{ACCOUNT}/ca.crt", f.read())
-        write(f"{self.dir}{ACCOUNT}/token", space.token)
-        for path in (self.dir, self.dir + "/run", self.dir + "/run/agent"):
-            os.makedirs(path, exist_ok=True)
-            give_to_pg_user(path)
+        self.prepare(space.token)
         with open(space.work + "/hosts", "a") as f:
             f.write(f"{self.address} {name}.{subdomain} {name}\n")
         space.server.change("POST", space.path + "/pods",
@@ -97,20 +93,32 @@ class Pod:
         space.server.change("PATCH", f"{space.path}/pods/{name}/status", {"status": {"phase": "Running", "podIP": self.address}},
                             kind="application/strategic-merge-patch+json")
 
-    def start(self, env: dict[str, str], command: tuple[str, ...] = ("pgregent",)) -> "Pod":
-        """The pods share a network, so each listens on its own address instead of on all."""
+    def prepare(self, token: str) -> None:
+        self.space.pods.append(self)
+        with open(self.space.server.dir + "/ca.crt") as f:
+            write(f"{self.dir}{ACCOUNT}/ca.crt", f.read())
+        write(f"{self.dir}{ACCOUNT}/token", token)
+        for path in (self.dir, self.dir + "/run", self.dir + "/run/agent"):
+            os.makedirs(path, exist_ok=True)
+            give_to_pg_user(path)
+
+    def start(self, env: dict[str, str], command: tuple[str, ...] = ("pgregent",), mounts: str = "true") -> "Pod":
+        """The pods share a network, so each listens on its own address instead of on all. `mounts` is a shell command."""
         self.env = {**{k: v for k, v in os.environ.items() if k.endswith("SAN_OPTIONS")},
                     "PATH": "/usr/local/bin:%s:/usr/bin:/bin" % os.path.dirname(pg_bin("postgres")), "HOME": self.dir,
                     "PGREGENT_CONTAINER": "1", "RUNTIME_DIRECTORY": "/run/agent",
                     "KUBERNETES_SERVICE_HOST": "127.0.0.1", "KUBERNETES_SERVICE_PORT": str(self.space.server.port), **env,
                     "PATRONI_POSTGRESQL_LISTEN": self.address + ":5432", "PATRONI_RESTAPI_LISTEN": self.address + ":8008"}
-        self.proc = Process(["unshare", "--mount", "--uts", "sh", "-c", ENTER, "sh", self.name, self.dir, self.space.work, *AS_POSTGRES, *command],
-                            self.dir + ".log", env=self.env, cwd=self.dir)
+        self.proc = Process(["unshare", *self.namespaces, "sh", "-c", f"{mounts} && {ENTER}", "sh", self.name, self.dir, self.space.work,
+                             *AS_POSTGRES, *command], self.dir + ".log", env=self.env, cwd=self.dir)
         return self
+
+    def agent_pid(self) -> int:
+        return self.proc.pid
 
     def run(self, *command: str, stdin: str = "") -> subprocess.CompletedProcess:
         """As kubectl exec."""
-        return subprocess.run(["nsenter", "--target", str(self.proc.pid), "--mount", "--uts", *AS_POSTGRES, *command], env=self.env,
+        return subprocess.run(["nsenter", "--target", str(self.agent_pid()), "--mount", "--uts", "--pid", *AS_POSTGRES, *command], env=self.env,
                               input=stdin, text=True, capture_output=True, timeout=120)
 
     def metadata(self, field: str) -> dict[str, str]:

@@ -1,0 +1,76 @@
+{{- /* Refusals that values.schema.json cannot express. An object that lookup does not find may be created later, and is not refused. */}}
+{{- $name := .Release.Name }}
+{{- $namespace := .Release.Namespace }}
+{{- if not (regexMatch "^[a-z][a-z0-9-]{0,51}$" $name) }}
+  {{- fail (printf "release name %q: up to 52 lower-case letters, digits and hyphens are allowed, with a letter first" $name) }}
+{{- end }}
+{{- with regexFind "-(config|failover|sync|repl|pods)$" $name }}
+  {{- fail (printf "release name %q: a cluster %q has a Service of this name; choose one that does not end in %s" $name (trimSuffix . $name) .) }}
+{{- end }}
+
+{{- with .Values.bootstrap.dcs }}
+  {{- $least := add .loop_wait (mul 2 .retry_timeout) }}
+  {{- if lt (int64 .ttl) $least }}
+    {{- fail (printf "bootstrap.dcs.ttl=%v: at least loop_wait + 2 * retry_timeout is allowed, which is %d" .ttl $least) }}
+  {{- end }}
+  {{- if dig "postgresql" "pg_hba" "" . }}
+    {{- fail "bootstrap.dcs.postgresql.pg_hba would have no effect: put the rules into pgHba" }}
+  {{- end }}
+{{- end }}
+
+{{- with lookup "apps/v1" "StatefulSet" $namespace $name }}
+  {{- $wanted := include "pgregent.storage" $ }}
+  {{- $present := dig "metadata" "annotations" "pgregent/storage" $wanted . }}
+  {{- if ne $wanted $present }}
+    {{- fail (printf "%s: the StatefulSet has %s, which Kubernetes cannot change. Enlarge each PersistentVolumeClaim, run kubectl delete statefulset %s --cascade=orphan, and upgrade again" $wanted $present $name) }}
+  {{- end }}
+{{- end }}
+
+{{- with $secret := lookup "v1" "Secret" $namespace (.Values.existingSecret | default $name) }}
+  {{- range include "pgregent.passwords" $ | splitList " " }}
+    {{- if not (dig "data" . "" $secret) }}
+      {{- fail (printf "the Secret %s lacks the key %s: set existingSecret to one with the keys %s" $secret.metadata.name . (include "pgregent.passwords" $)) }}
+    {{- end }}
+  {{- end }}
+{{- end }}
+
+{{- with $backup := .Values.backup }}
+  {{- range $path, $section := dict "backup" . "backup.bootstrap_from" (.bootstrap_from | default dict) }}
+    {{- range $prefix, $map := dict $path $section (print $path ".s3") $section.s3 (print $path ".options") $section.options }}
+      {{- range $key, $_ := $map }}
+        {{- if regexMatch "^(access_key|secret_key|cipher_pass)$|-(key|secret|token|pass|passphrase)$" $key }}
+          {{- fail (printf "%s.%s would be readable in a ConfigMap: put it into backup.yml of the Secret that backup.existingSecret names" $prefix $key) }}
+        {{- end }}
+      {{- end }}
+    {{- end }}
+  {{- end }}
+  {{- if and .repository .existingClaim }}
+    {{- fail (printf "backup.repository=%s and backup.existingClaim=%s: only one of them is allowed" .repository .existingClaim) }}
+  {{- else if .repository }}
+    {{- if not (dig "s3" "endpoint" "" .) }}
+      {{- fail (printf "backup.repository=%s needs backup.s3.endpoint" .repository) }}
+    {{- end }}
+    {{- if not (or .existingSecret (dig "options" "repo1-s3-key-type" "" .)) }}
+      {{- fail (printf "backup.repository=%s needs the keys in backup.existingSecret, or backup.options.repo1-s3-key-type" .repository) }}
+    {{- end }}
+  {{- else if .existingClaim }}
+    {{- with lookup "v1" "PersistentVolumeClaim" $namespace .existingClaim }}
+      {{- if and (gt (int $.Values.replicas) 1) (not (has "ReadWriteMany" .spec.accessModes)) }}
+        {{- fail (printf "backup.existingClaim=%s has the access modes %v: all members mount it, so it needs ReadWriteMany" .metadata.name .spec.accessModes) }}
+      {{- end }}
+    {{- end }}
+  {{- else }}
+    {{- range $key, $value := omit . "verify_interval" }}
+      {{- if $value }}
+        {{- fail (printf "backup.%s is set, but backups are off: set backup.repository or backup.existingClaim" $key) }}
+      {{- end }}
+    {{- end }}
+  {{- end }}
+  {{- if .existingSecret }}
+    {{- with lookup "v1" "Secret" $namespace .existingSecret }}
+      {{- if not (dig "data" "backup.yml" "" .) }}
+        {{- fail (printf "backup.existingSecret=%s lacks the key backup.yml" $backup.existingSecret) }}
+      {{- end }}
+    {{- end }}
+  {{- end }}
+{{- end }}
