@@ -86,7 +86,7 @@ check_libs() { # program allowed-regex
 	for b in build/release build/san; do
 		[ -x "$b/$1" ] || continue
 		while IFS= read -r lib; do
-			if ! [[ $lib =~ ^(libc|libm|libasan|libubsan|libgcc_s|ld-linux-x86-64|linux-vdso|libpthread|librt|libdl)\.so ]] &&
+			if ! [[ $lib =~ ^(libc|libm|libasan|libubsan|libgcc_s|ld-linux-(x86-64|aarch64)|linux-vdso|libpthread|librt|libdl)\.so ]] &&
 				! [[ $lib =~ $2 ]]; then
 				echo "$b/$1 links $lib"
 				bad=$((bad + 1))
