@@ -4,12 +4,12 @@
 apiVersion: v1
 kind: ServiceAccount
 metadata:
-  name: "pgregent"
+  name: pgregent
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
-  name: "pgregent"
+  name: pgregent
 rules:
 - apiGroups: [""]
   resources: [endpoints]
@@ -26,11 +26,11 @@ rules:
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
-  name: "pgregent"
+  name: pgregent
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
-  name: "pgregent"
+  name: pgregent
 subjects:
 - kind: ServiceAccount
-  name: "pgregent"
+  name: pgregent

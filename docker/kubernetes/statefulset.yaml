@@ -6,10 +6,10 @@ apiVersion: v1
 kind: ConfigMap
 metadata:
   name: shop-file
-  labels: {application: pgregent, cluster-name: "shop"}
+  labels: {application: pgregent, cluster-name: shop}
 data:
   pgregent.yml: |
-    scope: "shop"
+    scope: shop
     kubernetes:
       labels: {application: pgregent}
       use_endpoints: true
@@ -37,8 +37,8 @@ data:
 apiVersion: v1
 kind: Service
 metadata:
-  name: "shop"
-  labels: {application: pgregent, cluster-name: "shop"}
+  name: shop
+  labels: {application: pgregent, cluster-name: shop}
   # Deleting this Service would also delete the leader key and the leader's last LSN, which are in its Endpoints.
 spec:
   type: ClusterIP
@@ -50,10 +50,10 @@ apiVersion: v1
 kind: Service
 metadata:
   name: shop-repl
-  labels: {application: pgregent, cluster-name: "shop"}
+  labels: {application: pgregent, cluster-name: shop}
 spec:
   type: ClusterIP
-  selector: {application: pgregent, cluster-name: "shop", role: replica}
+  selector: {application: pgregent, cluster-name: shop, role: replica}
   ports:
   - {name: postgresql, port: 5432, targetPort: 5432}
 ---
@@ -62,27 +62,27 @@ kind: Service
 metadata:
   # Names of the single pods: shop-0.shop-pods
   name: shop-pods
-  labels: {application: pgregent, cluster-name: "shop"}
+  labels: {application: pgregent, cluster-name: shop}
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
-  selector: {application: pgregent, cluster-name: "shop"}
+  selector: {application: pgregent, cluster-name: shop}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
-  name: "shop"
-  labels: {application: pgregent, cluster-name: "shop"}
+  name: shop
+  labels: {application: pgregent, cluster-name: shop}
 spec:
   maxUnavailable: 1
   selector:
-    matchLabels: {application: pgregent, cluster-name: "shop"}
+    matchLabels: {application: pgregent, cluster-name: shop}
 ---
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  name: "shop"
-  labels: {application: pgregent, cluster-name: "shop"}
+  name: shop
+  labels: {application: pgregent, cluster-name: shop}
   annotations:
     pgregent/storage: "storage.size=10Gi,storage.className="
 spec:
@@ -90,15 +90,15 @@ spec:
   serviceName: shop-pods
   podManagementPolicy: Parallel
   selector:
-    matchLabels: {application: pgregent, cluster-name: "shop"}
+    matchLabels: {application: pgregent, cluster-name: shop}
   template:
     metadata:
-      labels: {application: pgregent, cluster-name: "shop"}
+      labels: {application: pgregent, cluster-name: shop}
       annotations:
         # The agent does not watch its file, so a change must restart the pods.
         pgregent/settings: "4bdf36e2038bed779284cb86e3025edc41a6bdf3482653954bfc1512cadf012a"
     spec:
-      serviceAccountName: "pgregent"
+      serviceAccountName: pgregent
       # The variables for a Service named etcd or pgbackrest would be read as settings.
       enableServiceLinks: false
       # Time to stop PostgreSQL in order and to give the leader key away.
@@ -112,10 +112,10 @@ spec:
             podAffinityTerm:
               topologyKey: "kubernetes.io/hostname"
               labelSelector:
-                matchLabels: {application: pgregent, cluster-name: "shop"}
+                matchLabels: {application: pgregent, cluster-name: shop}
       containers:
       - name: postgres
-        image: "pgregent"
+        image: pgregent
         imagePullPolicy: IfNotPresent
         args: [/etc/pgregent]
         securityContext:
@@ -142,17 +142,17 @@ spec:
         - {name: ALLOW_NOSSL, value: "true"}
         - {name: PATRONI_SUPERUSER_USERNAME, value: postgres}
         - name: PATRONI_SUPERUSER_PASSWORD
-          valueFrom: {secretKeyRef: {name: "shop", key: superuser}}
+          valueFrom: {secretKeyRef: {name: shop, key: superuser}}
         - {name: PATRONI_REPLICATION_USERNAME, value: standby}
         - name: PATRONI_REPLICATION_PASSWORD
-          valueFrom: {secretKeyRef: {name: "shop", key: replication}}
+          valueFrom: {secretKeyRef: {name: shop, key: replication}}
         - {name: PATRONI_REWIND_USERNAME, value: rewind}
         - name: PATRONI_REWIND_PASSWORD
-          valueFrom: {secretKeyRef: {name: "shop", key: rewind}}
+          valueFrom: {secretKeyRef: {name: shop, key: rewind}}
         # Without a password, every pod that reaches the REST API could change the cluster.
         - {name: PATRONI_RESTAPI_USERNAME, value: pgregent}
         - name: PATRONI_RESTAPI_PASSWORD
-          valueFrom: {secretKeyRef: {name: "shop", key: restapi}}
+          valueFrom: {secretKeyRef: {name: shop, key: restapi}}
         # A replica that lags or is being copied is alive, and answers here.
         livenessProbe:
           httpGet: {path: /liveness, port: api}
