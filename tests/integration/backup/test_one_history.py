@@ -196,6 +196,10 @@ def test_false_segments_are_still_named_after_a_failover(backups):
     power_off(n0)
     assert b.c.wait_leader(BOUND, but=n0) is n1
     n0.start()
+    # The rewind would remove the true segment, which the archive refuses. The user gives it up, as the message offers.
+    wait_until(lambda: "it would remove WAL segment " + first in n0.proc.text(), BOUND, "the rewind is postponed")
+    status = "%s/data/pg_wal/archive_status/%s" % (n0.dir, first)
+    os.rename(status + ".ready", status + ".done")
     b.wait_rows([1, 2, 3])
     assert b.listed().get("false_segment") == first
 

@@ -227,7 +227,13 @@ class Postgres:
 
     def under_another_name(self):
         """As distributions have it: a script in the place of the server, which executes a program of another name."""
-        real = os.path.join(self.base, ".server-wrapped")
+        # A server that is unpacked instead of installed finds its files relative to itself.
+        top = os.path.dirname(os.path.dirname(self.program))
+        own = f"{self.base}/lib/postgresql/{os.path.basename(top)}"
+        os.makedirs(own + "/bin")
+        os.symlink(top + "/lib", own + "/lib")
+        os.symlink(top + "/../../../share", self.base + "/share")
+        real = own + "/bin/.server-wrapped"
         shutil.copy(self.program, real)
         self.program = os.path.join(self.base, "edb-postgres")
         with open(self.program, "w") as f:
