@@ -325,7 +325,11 @@ deb-test: ## the packages and their units in a clean Debian
 	@K="$(K)" tests/deb/run.sh
 deb-quick:
 	@tests/deb/run.sh quick
-.PHONY: deb-test deb-quick
+release-test: ## make release, then apt-get install and an upgrade from 0.3.0 on Debian 12 and 13; as root
+	@K="$(K)" VERSION=$(VERSION) tests/deb/run.sh release
+arm64-test: deps-install $(DEBS)/qemu.ready ## a cross build for arm64, with unit tests, simulator and a failover under emulation; as root
+	@K="$(K)" tests/arm64/run.sh
+.PHONY: deb-test deb-quick release-test arm64-test
 
 rpm-test: ## the RPM packages: rpmlint, their contents beside Debian's, installation, upgrade and removal
 	@tests/deb/run.sh rpm

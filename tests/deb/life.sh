@@ -1,17 +1,24 @@
 #!/usr/bin/env bash
 # shellcheck disable=SC2154 # count.sh and cluster.sh set them
 # The life of the package on a node with two members of a cluster, in a system where it was just installed: upgraded while somebody writes,
-# also to a program that does not start, installed again, removed, purged. usage: life.sh [rpm]
+# also to a program that does not start, installed again, removed, purged. usage: life.sh [rpm | apt VERSION]
+# With apt, an earlier release is installed, and the first upgrade takes VERSION from the repository.
 . /debs/count.sh
 . /debs/cluster.sh
-format=${1:-deb}
+format=${1:-deb} offered=${2:-}
 if [ "$format" = rpm ]; then
 	# The libraries are installed by dpkg, of which rpm knows nothing. rpm has no purge: a removal takes everything.
 	install_package() { rpm -U --nodeps --replacepkgs "/debs/$1.rpm"; }
 	files_of() { rpm -ql "$1"; }
 	purge_package() { rpm -e --nodeps "$1"; }
 else
-	install_package() { dpkg -i "/debs/$1.deb"; }
+	install_package() {
+		case $format-$1 in
+		apt-newer) apt-get -q update && apt-get -qy -o Dpkg::Options::=--force-confold --no-install-recommends --reinstall install pgregent ;;
+		apt-names) apt-get -qy install pgregent-patroni ;;
+		*) dpkg -i "/debs/$1.deb" ;;
+		esac
+	}
 	files_of() { dpkg -L "$1"; }
 	purge_package() { dpkg -P "$1"; }
 fi
@@ -63,6 +70,8 @@ sample=/etc/pgregent/pgregent.yml.sample
 echo "# edited" >>$sample
 configuration=$(sha256sum /etc/pgregent/*.yml $sample)
 runs_installed() { [ "$(readlink "/proc/${agent[$1]}/exe")" = /usr/bin/pgregent ]; }
+is_offered() { pgregent --version | grep -wF "$offered"; }
+[ "$format" != apt ] || check "$offered is installed before the upgrade" eval '! is_offered'
 for version in newer newer; do # the second time it is a reinstallation
 	check "the upgrade fails" upgrade $version
 	check "the upgrade does not reach both agents: $(cat $log)" [ "$(grep -c '^Success: node. of cluster main' $log)" -eq 2 ]
@@ -70,6 +79,7 @@ for version in newer newer; do # the second time it is a reinstallation
 	check "the upgrade changed something: $before, now $(state)" [ "$(state)" = "$before" ]
 	check "writes do not go on" goes_on
 done
+[ "$format" != apt ] || check "apt has not installed $offered" is_offered
 check "an upgrade to a broken program ends the installation" upgrade broken
 check "nobody is told of the broken program: $(cat $log)" grep -q 'goes on with the program from before' $log
 check "the broken program changed something: $before, now $(state)" [ "$(state)" = "$before" ]
@@ -107,6 +117,7 @@ check "an agent or a server runs on" sh -c '! readlink /proc/[0-9]*/exe | grep -
 [ "$format" = rpm ] || check "the package cannot be purged" purge_package pgregent
 check "purging takes data, or a file that the user wrote" ls /etc/pgregent/pgregent.yml "$data"
 check "purging leaves files of the package" [ "$(ls -d "${files[@]}" 2>/dev/null | wc -l)" -eq 0 ]
+[ "$format" != apt ] || apt-get clean
 left=$(find /etc /usr /var /run /opt -path "$data_home" -prune -o -name '*pgregent*' -print |
 	grep -vE '^/etc/pgregent(/(pgregent|second)\.yml)?$' | sort | paste -sd ' ')
 check "purging leaves $left" [ -z "$left" ]

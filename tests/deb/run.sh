@@ -1,8 +1,9 @@
 #!/usr/bin/env bash
 # make deb-test: the packages as a user has them, in a clean Debian that debootstrap makes. Ends with "N passed, N failed";
-# all that it made is removed. K= chooses parts: "life units setup hosts places migrate".
+# only build/roots stays. K= chooses parts: "life units setup hosts places migrate".
 #   quick    the packages alone, on a copy of this machine's own system and without systemd: a part of make test-full
 #   rpm      make rpm-test: the RPM packages on such a copy. They are compiled again, unless BUILT names a directory of programs
+#   release  make release-test: the apt repository of make release, on each of its releases of Debian; K="install upgrade"
 # PGREGENT_DEB_DIR: a directory that stays, with the clean system; the next run uses it again, and packages that are newer than all that they
 # are made of.
 set -u
@@ -30,6 +31,7 @@ export RESULT_FILE=$dir/counts
 root=$dir/root
 clean() {
 	trap - EXIT INT TERM
+	repository_done
 	umount -l "$root" "$dir/changes" 2>/dev/null
 	rm -rf --one-file-system "$dir"
 }
@@ -39,6 +41,7 @@ mkdir "$root" "$dir/changes" "$dir/debs"
 . tests/deb/count.sh
 . tests/deb/system.sh
 . tests/deb/hosts.sh
+. tests/deb/repository.sh
 . tests/rpm/packages.sh
 finish() {
 	rm -f "$said"
@@ -67,10 +70,10 @@ part() { # what, then a command that runs one of the scripts in the system: its 
 }
 
 # The same programs as a newer version, and one whose agent does not start.
-repack() { # what the version gets, name of the file
+repack() { # what the version gets, name of the file, the package if not that of make deb
 	local new=$dir/new
 	rm -rf "$new"
-	dpkg-deb -R build/deb/pgregent_*.deb "$new" && sed -i "s/^Version: .*/&+$1/" "$new/DEBIAN/control" || return 1
+	dpkg-deb -R "${3:-$dir/debs/first.deb}" "$new" && sed -i "s/^Version: .*/&+$1/" "$new/DEBIAN/control" || return 1
 	[ "$2" != broken ] || cp /bin/true "$new/usr/bin/pgregent"
 	dpkg-deb -Znone -b "$new" "$dir/debs/$2.deb"
 }
@@ -82,6 +85,10 @@ build() {
 	make --no-print-directory SAN=0 "$@" deb
 }
 need "iproute2 and procps cannot be installed" tests/deps-install.sh iproute2 procps
+if [ "$mode" = release ]; then
+	repository_test
+	finish
+fi
 # Optimizing takes most of the time of a build.
 if [ "$mode" != all ]; then need "make deb fails" build OPT="-O0 -U_FORTIFY_SOURCE"; else need "make deb fails" build; fi
 cp build/deb/pgregent_*.deb "$dir/debs/first.deb"

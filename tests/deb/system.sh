@@ -1,26 +1,15 @@
 #!/usr/bin/env bash
 # shellcheck disable=SC2154 # run.sh sets them
-# Sourced by run.sh: a clean Debian, copies of it that forget what happened in them, and ways to run something there. All of it is
-# below $dir, in a mount namespace of the test's own.
+# Sourced by run.sh: a clean Debian, copies of it that forget what happened in them, and ways to run something there. The copies
+# are below $dir, in a mount namespace of the test's own.
 
-make_base() { # directory: gets this machine's release of Debian from the mirror that apt is set to, with PostgreSQL, etcd and systemd
-	local suite mirror
-	suite=$(. /etc/os-release && echo "$VERSION_CODENAME")
-	mirror=$(apt-get indextargets --format '$(REPO_URI)' 'Created-By: Packages' 'Component: main' | grep -E '/debian/?$' | head -n 1)
-	[ -n "$mirror" ] || { echo "apt has no source with Debian's packages"; return 1; }
-	rm -rf "$1"
-	debootstrap --variant=minbase "$suite" "$1" "$mirror" && quiet_installation "$1" || return 1
-	# Whoever loses power here makes it anew.
-	echo force-unsafe-io >"$1/etc/dpkg/dpkg.cfg.d/deb-test"
+. conf/packaging/release/roots.sh
+
+make_base() { # directory, suite: gets that release of Debian, or this machine's, with PostgreSQL, etcd and systemd
+	copy_minimal_root "${2:-$(. /etc/os-release && echo "$VERSION_CODENAME")}" "$1" || return 1
 	# The settings of docs/reference/install.md, so that PostgreSQL's package makes no server of its own.
 	root=$1 install_there postgresql-common && sed -i 's/^#*create_main_cluster.*/create_main_cluster = false/' "$1/etc/postgresql-common/createcluster.conf" &&
 		root=$1 install_there postgresql etcd-server etcd-client systemd systemd-sysv
-}
-
-# Nothing starts by its installation there, and names are found as they are here.
-quiet_installation() { # directory of the system
-	printf '#!/bin/sh\nexit 101\n' >"$1/usr/sbin/policy-rc.d" && chmod 755 "$1/usr/sbin/policy-rc.d" || return 1
-	rm -f "$1/etc/resolv.conf" && cat /etc/resolv.conf >"$1/etc/resolv.conf" && cat /etc/hosts >"$1/etc/hosts"
 }
 
 # $root is the system in $base again, as if nothing had been done in it.
@@ -30,11 +19,6 @@ fresh() {
 		mount -t overlay overlay -o "lowerdir=$base,upperdir=$dir/changes/files,workdir=$dir/changes/work" "$root" &&
 		quiet_installation "$root" && cp -r "$dir/debs" "$root/" && cp tests/deb/*.sh "$root/debs/"
 }
-
-# Nobody answers there: a question ends at once instead of waiting.
-online() { unshare -mpf --kill-child tests/deb/enter.sh "$root" network "$@" </dev/null; }
-alone() { unshare -mpnif --kill-child tests/deb/enter.sh "$root" alone "$@" </dev/null; }
-install_there() { online sh -c 'apt-get -q update && apt-get -qy --no-install-recommends install "$@"' sh "$@"; }
 
 # The tree as it is here, in a repository that can be cloned there.
 offer_source() {

@@ -60,6 +60,12 @@ $(DEBS)/drivers.ready: tests/fetch/build-clients.sh tests/integration/drivers/Cl
 $(DEBS)/el9.ready: tests/fetch/el9-toolchain.sh
 	@tests/fetch/el9-toolchain.sh $(DEBS)/el9
 	@touch $@
+# The emulator for make arm64-test. That of Debian 12 refuses PR_SET_CHILD_SUBREAPER, which the supervisor needs.
+$(DEBS)/qemu.ready:
+	@mkdir -p $(DEBS)
+	@tests/fetch/unpack-deb.sh trixie $(DEBS)/qemu qemu-user >$(DEBS)/qemu.log 2>&1 || { tail -n 20 $(DEBS)/qemu.log >&2; exit 1; }
+	@find $(DEBS)/qemu/usr/bin ! -type d ! -name qemu-aarch64 -delete
+	@touch $@
 # The kernel for make vm-test.
 $(DEBS)/kernel.ready: tests/fetch/unpack-kernel.sh tests/vm/modules.txt
 	@tests/fetch/unpack-kernel.sh $(DEBS)/kernel

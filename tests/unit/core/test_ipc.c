@@ -6,6 +6,7 @@
 #include <stddef.h>
 #include <stdint.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
 #include <unistd.h>
@@ -13,6 +14,7 @@
 
 #include "common/core/buf.h"
 #include "common/core/ipc/ipc.h"
+#include "tests/unit/lib/scratch.h"
 
 static struct ipc_rx rx;
 static char frame[LIMIT_IPC_FRAME + 64];
@@ -126,6 +128,8 @@ static void test_directions(void **state)
 static void test_refused_on_a_socket(void **state)
 {
 	(void)state;
+	if (getenv("UNIT_EMULATED") != NULL)
+		skip_because("QEMU does not report MSG_CTRUNC");
 	struct err err = ERR_INIT;
 	struct ipc_msg m;
 	int fds[2], many[2 * LIMIT_IPC_FDS];
