@@ -9,7 +9,8 @@ demo=(postgresql pgbouncer etcd-server openssl curl procps util-linux)
 case ${1:-} in
 --build) packages=("${build[@]}") ;;
 --demo) packages=("${build[@]}" "${demo[@]}") ;;
---web) packages=(chromium chromium-driver python3-selenium python3-jsonschema fonts-dejavu-core prometheus locales postgresql-15-cron postgresql-15-wal2json) ;;
+--web) packages=(ansible-core python3-apt openssh-server apt-utils gnupg
+	chromium chromium-driver python3-selenium python3-jsonschema fonts-dejavu-core prometheus locales postgresql-15-cron postgresql-15-wal2json) ;;
 "")
 	packages=("${build[@]}" "${demo[@]}" libcmocka-dev libfuse3-dev postgresql-contrib pgbackrest
 		etcd-client python3 python3-pytest python3-pytest-xdist python3-psycopg2
@@ -50,6 +51,8 @@ if ! { apt-get update -q && keeps_postgresql && apt-get install -y -q --no-insta
 	tail -n 30 "$log" >&2
 	rc=1
 fi
+# The tests need only the program sshd, so this machine must not accept logins after its next boot.
+[[ " ${missing[*]} " != *" openssh-server "* ]] || systemctl --quiet disable ssh.service ssh.socket
 [ -n "$made_policy" ] && rm -f $policy
 rm -f "$log"
 exit ${rc:-0}
