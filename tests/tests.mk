@@ -212,7 +212,10 @@ bench-streams: ## GET /primary with and without 100 open event streams
 bench-distance: deps-install ## a cluster of init with delay and loss, beside one without; as root; MINUTES=20 ROUND_TRIP=80 LOSS=1
 	@$(MAKE) --no-print-directory SAN=0 all
 	@PYTHONDONTWRITEBYTECODE=1 tests/bench/distant_nodes.py $(if $(MINUTES),--minutes $(MINUTES)) $(if $(ROUND_TRIP),--round-trip $(ROUND_TRIP)) $(if $(LOSS),--loss $(LOSS))
-.PHONY: bench-distance
+bench-members: deps-install ## switchovers with many members and timelines, beside three and one; as root; RUNS=9 SHAPES="9x1 3x300"
+	@$(MAKE) --no-print-directory SAN=0 all
+	@PYTHONDONTWRITEBYTECODE=1 tests/bench/many_members.py $(if $(RUNS),--runs $(RUNS)) $(SHAPES)
+.PHONY: bench-distance bench-members
 bench-pooler: deps-install ## errors and waits of the poolers' clients; as root; SWITCHOVERS=200 NEWEST=1 ONLY=planned
 	@$(MAKE) --no-print-directory SAN=0 all $(DEBS)/pgbouncer.ready
 	@PYTHONDONTWRITEBYTECODE=1 tests/bench/pooler_bench.py $(if $(SWITCHOVERS),--switchovers $(SWITCHOVERS)) $(if $(NEWEST),--newest) $(ONLY)
