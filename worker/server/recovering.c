@@ -50,8 +50,10 @@ void recovering_probed(struct server *srv)
 	int64_t now_ms = clock_boot_ms();
 	bool was = recovering_now(srv);
 	bool failed = runs_as_primary(srv) && !f->valid && !f->refused;
-	srv->recovering.generation = failed && f->rejecting ? srv->host.pg.generation : 0;
-	if (failed && (f->rejecting || now_ms - f->failed_since_ms < UNCLEAR_MS))
+	/* A connection that is killed or times out does not show that the recovery has ended. */
+	bool recovers = failed && (f->rejecting || was);
+	srv->recovering.generation = recovers ? srv->host.pg.generation : 0;
+	if (recovers || (failed && now_ms - f->failed_since_ms < UNCLEAR_MS))
 		loop_timer_set(
 			&srv->g->loop, &srv->recovering.timer, now_ms + ASK_AGAIN_MS, ask, srv);
 	if (was != recovering_now(srv))

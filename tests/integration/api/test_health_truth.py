@@ -42,6 +42,23 @@ def test_a_backend_crashes_and_the_postmaster_survives(make):
     assert n0.postmaster() == postmaster
 
 
+def test_a_connection_without_a_response_does_not_end_the_crash_recovery(make):
+    n0 = make(n=1, ttl=300, loop_wait=100, primary_hang_timeout=0).leader()
+    wait_until(lambda: n0.status("/primary", "HEAD")[0] == 200, 20, "/primary answers 200")
+    slow, crashed = (n0.sql("SELECT pid FROM pg_stat_activity WHERE backend_type = '%s'" % kind)[0][0] for kind in ("checkpointer", "walwriter"))
+    freeze(slow)
+    kill(crashed)
+    wait_until(lambda: n0.status("/primary", "HEAD")[0] == 503, 20, "/primary answers 503")
+    logged = len(n0.proc.text())
+    freeze(n0.postmaster())
+    try:
+        wait_until(lambda: "PostgreSQL does not answer" in n0.proc.text()[logged:], 60, "a connection times out")
+        assert {n0.status("/primary", "HEAD")[0] for _ in range(50)} == {503}
+    finally:
+        kill(n0.postmaster(), signo=signal.SIGCONT)
+    wait_until(lambda: n0.status("/primary", "HEAD")[0] == 200, 40, "/primary answers 200 again")
+
+
 def test_a_bootstrap_gets_no_clients(work):
     """If post_bootstrap fails, the data directory is discarded with every commit."""
     c = Cluster(work, n=1)
