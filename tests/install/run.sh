@@ -47,8 +47,9 @@ for name in patronictl patroni_barman patroni_wale_restore patroni_aws; do
 done
 
 
-# The sample is complete but for its passwords, and stays as somebody left it.
+# The sample is complete but for its passwords and the version of PostgreSQL, and stays as somebody left it.
 sample=$dest/etc/pgregent/pgregent.yml.sample
+sed -i "/here: the installed version/s,/15/,/$(ls /usr/lib/postgresql | sort -n | tail -n 1)/," "$sample"
 refused=$("$dest/usr/bin/pgregent" --validate-config -i "$sample" 2>&1)
 check "the sample is refused for more than four passwords: $refused" [ "$(grep -c 'password None is not a string: it is empty' <<<"$refused")/$(wc -l <<<"$refused")" = 4/4 ]
 echo "# mine" >"$sample"
