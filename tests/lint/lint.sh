@@ -33,12 +33,30 @@ if ! tests/lint/function-length.awk "${files[@]}"; then
 	echo "lint: functions over 60 lines that tests/lint/function-length.awk does not name"
 	bad=$((bad + 1))
 fi
+# A semicolon would end a definition, and cppcheck would then pass over every file without a word.
+analyse() {
+	cppcheck --quiet --error-exitcode=1 --inline-suppr --std=c11 --enable=warning,portability --template=gcc \
+		--suppress=missingIncludeSystem --suppress=uninitMemberVar --suppressions-list=tests/lint/cppcheck-suppressions.txt \
+		-I. -D_GNU_SOURCE '-D_Noreturn=__attribute__((noreturn))' '-Dfail_msg(...)=abort()' \
+		'-Djson_array_foreach(a,i,v)=while ((i) = json_array_size(a), ((v) = json_array_get(a, i)) != NULL)' \
+		'-Djson_object_foreach_safe(o,n,k,v)=json_object_foreach(o,k,v)' \
+		'-Djson_object_foreach(o,k,v)=while (((k) = json_object_iter_key(o)) && ((v) = json_object_iter_value(k)))' "$@"
+}
+# Each release of cppcheck has other false alarms, so here too the one of Debian 12 decides.
 if need cppcheck cppcheck; then
-	mapfile -t sources < <(tests/run/source-files.sh '*.c')
-	mkdir -p build/cppcheck
-	cppcheck --quiet -j "$(nproc)" --cppcheck-build-dir=build/cppcheck --error-exitcode=1 --inline-suppr --std=c11 --enable=warning,portability \
-		--suppress=missingIncludeSystem --suppress=uninitMemberVar -I. -D_GNU_SOURCE \
-		'-Djson_object_foreach(o,k,v)=for ((k) = json_object_iter_key(o); (v) = (k);)' "${sources[@]}" || bad=$((bad + 1))
+	if [ "$(cppcheck --version)" = "Cppcheck 2.10" ]; then
+		mapfile -t sources < <(tests/run/source-files.sh '*.c')
+		mkdir -p build/cppcheck
+		printf '#include "common/core/err.h"\nint f(void) { int a[2] = { 0 }; return a[2]; }\n' >build/cppcheck/faulty.c
+		if ! analyse build/cppcheck/faulty.c 2>&1 | grep -q arrayIndexOutOfBounds; then
+			echo "lint: cppcheck misses the fault in build/cppcheck/faulty.c, so its silence proves nothing"
+			bad=$((bad + 1))
+		fi
+		analyse -j "$(nproc)" --cppcheck-build-dir=build/cppcheck "${sources[@]}" || bad=$((bad + 1))
+	else
+		echo "lint: no static analysis: it needs Cppcheck 2.10, and here is $(cppcheck --version)"
+		report "skip 1 static analysis of C files: cppcheck is not version 2.10"
+	fi
 fi
 if need shellcheck shellcheck; then
 	mapfile -t scripts < <(tests/run/source-files.sh '*.sh' .ci/run)
