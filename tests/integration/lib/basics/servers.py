@@ -16,7 +16,7 @@ NEWEST_PROGRAMS = ("etcd35/usr/bin/etcd", "pgbackrest-newest/usr/bin/pgbackrest"
 def directory_of(program: str) -> str:
     path = f"{ROOT}/build/debs/{program}"
     assert os.path.exists(path), f"SERVERS=newest needs {path}: make newest-servers fetches it"
-    return os.path.dirname(path)
+    return os.path.realpath(os.path.dirname(path))
 
 
 def choose() -> None:
