@@ -16,6 +16,7 @@
 
 #define PATCH_WAIT_MS 40000
 #define POLL_MS	      1000
+#define WAIT_MIN_S    30 /* for a busy member; loop_wait can be as short as a second */
 
 void config_patch(struct ctl *c, const struct view *v, const json_t *body, struct answer *out)
 {
@@ -90,21 +91,22 @@ static void wait_all(struct ctl *c, const struct view *before, bool paused)
 		json_is_number(lw)
 			? duration_ms_of(json_number_value(lw)) / 1000
 			: source_timing_ms(c, "loop_wait", DEFAULT_LOOP_WAIT_S * 1000) / 1000;
-	int64_t end_ms = clock_boot_ms() + (loop_wait + 1) * 1000;
+	int64_t wait_s = c->as_patronictl || loop_wait > WAIT_MIN_S ? loop_wait : WAIT_MIN_S;
+	int64_t began_ms = clock_boot_ms();
 	printf("'%s' request sent, waiting until it is recognized by all nodes\n", action);
 	(void)fflush(stdout);
 	for (;;) {
 		struct view now;
 		AUTO(buf) names = BUF_INIT(65536);
 		source_read(c, before->scope, &now);
-		bool last = clock_boot_ms() >= end_ms;
-		unsigned n = disagree(c, before, &now, paused, last, &names);
+		int64_t waited_s = (clock_boot_ms() - began_ms) / 1000;
+		unsigned n = disagree(c, before, &now, paused, waited_s > loop_wait, &names);
 		source_done(&now);
 		if (n == 0)
 			break;
-		if (last) {
+		if (waited_s > wait_s) {
 			printf("%s members didn't recognized %s state after %lld seconds\n",
-				buf_str(&names), action, (long long)loop_wait);
+				buf_str(&names), action, (long long)wait_s);
 			fail_at_exit(c);
 			return;
 		}
