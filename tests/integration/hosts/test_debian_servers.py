@@ -108,6 +108,20 @@ def test_servers_in_use_keep_running(m):
     assert running(m) == {"etcd", "pgbouncer"}
 
 
+def test_a_cluster_that_gets_a_table_during_init_keeps_running(m):
+    start_main_cluster(m)
+    m.ok("mv", "/usr/bin/pg_lsclusters", "/usr/bin/pg_lsclusters.real")
+    m.write("/usr/bin/pg_lsclusters", """#!/bin/sh
+        [ ! -e /var/lib/postgresql/callers ] || psql -XAtqc 'CREATE TABLE t ()'
+        id -un >>/var/lib/postgresql/callers
+        exec pg_lsclusters.real "$@"
+        """)
+    m.ok("chmod", "755", "/usr/bin/pg_lsclusters")
+    assert "it has tables" in refusal(m, *INIT)
+    assert running(m) == {CLUSTER} and m.ok("cat", "/var/lib/postgresql/callers").split() == ["postgres"] * 2
+    assert not m.path("/etc/pgregent/pgregent.yml").exists()
+
+
 def test_init_fails_with_its_agent_and_can_be_repeated(m):
     start_main_cluster(m)
     m.write("/etc/default/etcd", "ETCD_NAME=mine\n")

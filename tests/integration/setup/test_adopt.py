@@ -109,7 +109,7 @@ def test_adopt_with_debians_layout(work):
     with machines_on_bridge(work, 2) as (first, second):
         old_server(first, f"data_directory = '{DATA}'\n", debian=True)
         before = first.read("/etc/postgresql/postgresql.conf"), first.read("/etc/postgresql/pg_hba.conf")
-        assert "echo manual >/etc/postgresql/start.conf" in first.run("pgregent", "init", "--adopt").stderr
+        assert "sed -i s/^auto/manual/ /etc/postgresql/start.conf" in first.run("pgregent", "init", "--adopt").stderr
         first.write("/etc/postgresql/start.conf", "manual\n")
         assert "--restart allows that" in first.run("pgregent", "init", "--adopt").stderr
         assert not os.path.exists(first.disk + "/etc/pgregent") and first.sql("SELECT count(*) FROM pg_roles WHERE rolname ~ 'pgregent'") == "0"

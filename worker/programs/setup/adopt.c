@@ -201,7 +201,7 @@ static enum err_code check_debian(const struct setup *s, struct err *err)
 		return err_set(err, ERR_STATE, 0,
 			"Debian starts this server at boot, which only the agent may do from now "
 			"on: "
-			"run echo manual >%s",
+			"run sed -i s/^auto/manual/ %s",
 			path);
 	return ERR_OK;
 }

@@ -15,7 +15,8 @@
 #define LIST_MS	     30000
 #define LIST_MAX     (1024 * 1024)
 #define DEFAULTS_DIR "/etc/postgresql-common/createcluster.d"
-#define NOT_AT_BOOT  "echo manual >/etc/postgresql/%d/%s/start.conf"
+/* The directory belongs to postgres. Unlike a redirection, sed does not write through a link. */
+#define NOT_AT_BOOT "sed -i s/^auto/manual/ /etc/postgresql/%d/%s/start.conf"
 
 /* Returns the first sign of use, or "". All objects of initdb have an OID below 16384. */
 static const char use_sql[] =
@@ -51,7 +52,9 @@ static int number_at(const json_t *row, const char *key)
 static bool find_on_port(const struct setup *s, struct debian_cluster *c)
 {
 	AUTO(buf) text = BUF_INIT(LIST_MAX);
-	struct child list = { .argv = (const char *[]){ "pg_lsclusters", "--json", NULL } };
+	const char *argv[] = { "pg_lsclusters", "--json", NULL };
+	/* It opens paths that the user postgres can choose, so it must not run as root. */
+	struct child list = { .argv = argv, .prepare = drop_and_detach, .arg = s };
 	if (access("/etc/postgresql", F_OK) != 0 ||
 		child_run(&list, LIST_MS, &text, NULL) != ERR_OK)
 		return false;
@@ -159,6 +162,9 @@ enum err_code debian_cluster_stop(const struct setup *s, struct err *err)
 {
 	char path[64];
 	int major = s->unused.cluster_major;
+	/* Somebody may have begun to use it while this command waited for the other nodes. */
+	if (debian_cluster_explains_port(s, err))
+		return err->code;
 	snprintf(path, sizeof(path), "/etc/postgresql/%d/main/start.conf", major);
 	become_user_below_own(s, path);
 	enum err_code rc =
