@@ -26,6 +26,10 @@ def create(site):
     site.variables["pgregent_init_options"] = ["--pooler", "--vip", NETWORK + ".10"]
     site.hosts = {"node1": {"pgregent_node_options": SMALL}, "node2": {"pgregent_node_options": SMALL}, "node3": {"pgregent_witness": True}}
     start_servers(site.machines["node2"])
+    enabled = "/etc/systemd/system/multi-user.target.wants/patroni.service"
+    site.machines["node2"].write(enabled, "")
+    assert not site.play("cluster.yml", fails_with="Patroni or a unit")
+    site.machines["node2"].vacated(enabled)
     assert site.play("cluster.yml", "--check") == set(site.hosts)
     assert not first.path("/usr/bin/pgregent").exists()
     assert site.play("cluster.yml", "-vvv") == set(site.hosts)
@@ -63,6 +67,7 @@ def refuse_to_update_without_a_node(site):
 def update(site):
     first = site.machines["node1"]
     leader = status(first)["leader"]
+    assert not site.play("update.yml", "--limit", "node1", "-e", "pgregent_name=db1", fails_with="pgregent_name is db1")
     assert site.play("update.yml") == set(site.hosts)
     assert sorted(site.rebooted) == sorted(site.hosts) and site.rebooted[-1] == leader
     assert status(first)["health"]["reboot"]["ok"] and status(first)["leader"] != leader

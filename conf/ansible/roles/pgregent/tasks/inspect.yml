@@ -21,9 +21,18 @@
     if [ -e /etc/pgregent/pgregent.yml ]; then echo data; fi
     if [ -e /etc/pgregent/witness.yml ]; then echo witness; fi
     if systemctl --quiet is-enabled {{ pgregent_unit }}; then echo enabled; fi
+    for unit in 'pgregent@*' 'patroni*'; do
+      if systemctl --quiet is-active "$unit" || ls /etc/systemd/system/*.wants/$unit >/dev/null 2>&1; then echo other_agent; fi
+    done
   register: pgregent_state
   changed_when: false
   check_mode: false
+
+# Such a host would count as empty, so that a second cluster could be created beside its own.
+- name: Refuse a host of another agent
+  ansible.builtin.fail:
+    msg: Patroni or a unit pgregent@NAME is active or enabled on this host. The role manages only pgregent.service and pgregent-witness.service.
+  when: "'other_agent' in pgregent_state.stdout_lines"
 
 - name: Refuse to change the kind of a node
   ansible.builtin.fail:

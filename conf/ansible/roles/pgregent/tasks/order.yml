@@ -17,6 +17,14 @@
   vars:
     pgregent_wait_polls: "{{ [pgregent_polls | int, 20] | min }}"
 
+- name: Check that the leader can be recognized by its name
+  vars:
+    pgregent_names: "{{ (pgregent_status.stdout | from_json).members | map(attribute='name') | list }}"
+  ansible.builtin.assert:
+    that: pgregent_witness | bool or pgregent_name in pgregent_names
+    fail_msg: pgregent_name is {{ pgregent_name }}, but the cluster has the members {{ pgregent_names | join(', ') }}.
+    quiet: true
+
 - name: Put the leader last
   ansible.builtin.group_by:
     key: pgregent_update_{{ 'last' if (pgregent_status.stdout | from_json).leader == pgregent_name else 'first' }}
