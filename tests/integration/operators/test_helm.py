@@ -170,6 +170,7 @@ def test_what_would_harm_an_existing_cluster_is_refused(shop):
     wait_until(lambda: "spec" in shop.space.get("pods/shop-2"), 120, "the pods and their claims exist")
     shop.create("secrets", "half", stringData={"superuser": "x"})
     shop.create_claim("local", "ReadWriteOnce")
+    shop.helm("upgrade", CHART, replicas=1, refusal="replicas=1: at least 2 is allowed")
     shop.helm("upgrade", CHART, existingSecret="half", refusal="the Secret half lacks the key replication")
     shop.helm("upgrade", CHART, backup={"existingClaim": "local"}, refusal="needs ReadWriteMany")
     shop.helm("upgrade", CHART, backup={"existingClaim": "later", "existingSecret": "half"}, refusal="backup.existingSecret=half lacks")

@@ -19,6 +19,9 @@
 {{- end }}
 
 {{- with lookup "apps/v1" "StatefulSet" $namespace $name }}
+  {{- if and (int64 $.Values.replicas) (lt (int64 $.Values.replicas) (sub .spec.replicas 1)) }}
+    {{- fail (printf "replicas=%v: at least %d is allowed now. Remove one member at a time, because the leader and its synchronous standby could otherwise stop together" $.Values.replicas (sub .spec.replicas 1)) }}
+  {{- end }}
   {{- $wanted := include "pgregent.storage" $ }}
   {{- $present := dig "metadata" "annotations" "pgregent/storage" $wanted . }}
   {{- if ne $wanted $present }}
