@@ -72,7 +72,7 @@ jobs:
           persist-credentials: false
       - run: |
           version=${GITHUB_REF_NAME#v}
-          docker build -f docker/Dockerfile -t "pgregent:$version" .
+          docker build -f docker/Dockerfile --build-arg PACKAGES=pgbackrest -t "pgregent:$version" .
           docker run --rm "pgregent:$version" --version
           docker save "pgregent:$version" | gzip >"pgregent-$version-image-$(dpkg --print-architecture).tar.gz"
       - uses: actions/upload-artifact@v4

@@ -46,7 +46,7 @@ for page in docs/*.md docs/*/*; do put "$page" "$share/doc/pgregent/${page%/*}";
 # The examples that the manual names, where it says.
 for file in conf/haproxy.cfg conf/keepalived.conf conf/pgbouncer.ini conf/pgregent.yml.sample conf/grafana/* conf/prometheus/* \
 	docker/kubernetes/*.yaml docker/kubernetes/chart/*.* docker/kubernetes/chart/templates/* \
-	conf/ansible/*.yml conf/ansible/roles/pgregent/*/*.yml; do
+	conf/ansible/cluster.yml conf/ansible/inventory.yml conf/ansible/update.yml conf/ansible/roles/pgregent/*/*.yml; do
 	put "$file" "$share/doc/pgregent/${file%/*}"
 done
 
