@@ -12,7 +12,7 @@ case ${1:-} in
 --web) packages=(ansible-core python3-apt openssh-server apt-utils gnupg
 	chromium chromium-driver python3-selenium python3-jsonschema fonts-dejavu-core prometheus locales postgresql-15-cron postgresql-15-wal2json) ;;
 "")
-	packages=("${build[@]}" "${demo[@]}" libcmocka-dev libfuse3-dev postgresql-contrib pgbackrest
+	packages=("${build[@]}" "${demo[@]}" libcmocka-dev libfuse3-dev pgbackrest
 		etcd-client python3 python3-pytest python3-pytest-xdist python3-psycopg2
 		python3-yaml python3-urllib3 python3-dateutil python3-prettytable python3-click python3-psutil python3-dnspython python3-etcd
 		libcap2-bin clang-format cppcheck shellcheck python3-flake8 groff-base iproute2 nftables ca-certificates
