@@ -28,7 +28,10 @@ bootstrap:
   - encoding: UTF8
   - data-checksums
 
-# The rules of pg_hba.conf for applications. The members' roles postgres, standby and rewind can always log in with their passwords.
+# The addresses of the pods, such as 10.244.0.0/16. The members' roles postgres, standby and rewind can then log in only from there.
+podNetwork: ""
+
+# The rules of pg_hba.conf for all other roles.
 pgHba:
 - host all all all scram-sha-256
 

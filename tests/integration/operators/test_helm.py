@@ -127,6 +127,7 @@ def test_the_plain_manifests_are_those_of_the_chart(work):
 def test_bad_values_are_refused_by_name(work):
     s3 = "backup.repository=s3://b/p,backup.s3.endpoint=localhost"
     for values, refusal in {
+            "podNetwork=10.0.0.1": "/podNetwork.*10.0.0.1",
             "replica=3": "'replica' not allowed", "replicas=-1": "/replicas.*-1", "storage.size=10GB": "/storage/size.*10GB.*Gi",
             "services.write.type=Public": "/services/write/type.*LoadBalancer", "pgHba={host all}": "/pgHba/0.*host all",
             "bootstrap.dcs.ttl=15": "bootstrap.dcs.ttl=15.*30", "bootstrap.dcs.postgresql.pg_hba={x}": "pg_hba.*pgHba",
@@ -191,7 +192,7 @@ def test_what_would_harm_an_existing_cluster_is_refused(shop):
 
 @pytest.mark.root
 def test_failover_upgrade_restore_and_reinstall(shop):
-    values = {"bootstrap": BOOTSTRAP, "pgHba": ["hostssl app app all scram-sha-256"]}
+    values = {"bootstrap": BOOTSTRAP, "podNetwork": "10.9.0.0/16", "pgHba": ["hostssl app app all scram-sha-256"]}
     shop.helm("install", CHART, **values)
     shop.settle()
     passwords, (first,) = shop.passwords(), shop.behind()
@@ -199,6 +200,9 @@ def test_failover_upgrade_restore_and_reinstall(shop):
     assert first.rest("/config", "PATCH", {"ttl": 99})[0] == 401
     with pytest.raises(psycopg2.OperationalError, match="no pg_hba.conf entry"):
         first.sql("SELECT 1", user="other", password="x")
+    # All pods of the test share one host, so no client can come from another address.
+    rules = first.sql("SELECT address, auth_method FROM pg_hba_file_rules WHERE 'postgres' = ANY (user_name) ORDER BY line_number")
+    assert rules == [("samehost", "scram-sha-256"), ("10.9.0.0", "scram-sha-256"), ("all", "reject")]
     shop.ctl("create-app", "app")
     shop.kubelet.wait(lambda: shop.space.get("endpoints/shop-sync")["metadata"].get("annotations", {}).get("sync_standby"), "a standby is in /sync")
     shop.sql("CREATE TABLE t AS SELECT 1 AS n")

@@ -33,8 +33,13 @@ postgresql:
   pg_hba:
   - local all all trust
   - local replication all trust
-  - host replication standby all scram-sha-256
-  - host all postgres,standby,rewind all scram-sha-256
+  {{- range ternary (list "all") (list "samehost" .Values.podNetwork) (empty .Values.podNetwork) }}
+  - host replication standby {{ . }} scram-sha-256
+  - host all postgres,standby,rewind {{ . }} scram-sha-256
+  {{- end }}
+  {{- if .Values.podNetwork }}
+  - host all postgres,standby,rewind all reject
+  {{- end }}
   {{- range .Values.pgHba }}
   - {{ quote . }}
   {{- end }}
