@@ -78,7 +78,7 @@ def test_upgrade_to_a_store_of_its_own(cluster):
     has to ask for that, however long, holds nothing up: it has the lease in its hands before."""
     m = cluster.members[0]
     m.start()
-    wait_until(lambda: cluster.leader() is m and m.is_primary(), 40, "it leads")
+    wait_until(lambda: "the leader with the lock" in m.proc.text(), 40, "its bootstrap has ended")
     files = m.use_embedded_etcd()
     m.new_programs()
     shutil.copy(program("pgregent-store"), m.bin)
