@@ -1,12 +1,14 @@
 """The guide is true: its commands run in order on three nodes, and print what its pages show."""
 import os
 import pathlib
+import re
 
 import pytest
 
+from basics.servers import INSTALLED_MAJOR
 from guide_pages import Page, Step, guide
 from guide_reader import Reader
-from guide_site import site
+from guide_site import POSTGRESQL, site
 
 FIRST_PAGES = 3
 
@@ -18,13 +20,22 @@ def follow(work, pages, outdated, rewrite):
             reader.follow(page)
 
 
+def for_this_debian(page):
+    """The pages show Debian 12. A later one has another PostgreSQL, and a PgBouncer that needs no warning."""
+    for step in page.steps if INSTALLED_MAJOR > 15 else ():
+        step.shown = [re.sub(r"\b15(?=\.\d| main)", str(INSTALLED_MAJOR), line) for line in step.shown if "PgBouncer 1.18" not in line]
+    return page
+
+
 @pytest.mark.root
 def test_the_first_pages(work):
-    follow(work, guide()[:FIRST_PAGES], outdated=False, rewrite="")
+    follow(work, map(for_this_debian, guide()[:FIRST_PAGES]), outdated=False, rewrite="")
 
 
 @pytest.mark.root
 def test_the_whole_guide(work):
+    assert b"output_plugin_libraries" in pathlib.Path(POSTGRESQL, "bin/postgres").read_bytes(), \
+        "the guide needs Debian's current minor version of PostgreSQL: run apt-get install postgresql-15"
     follow(work, guide(), outdated=True, rewrite=os.environ.get("PGREGENT_REWRITE_GUIDE", ""))
 
 

@@ -17,7 +17,7 @@ def pki(work_base):
 
     def ca(name):
         openssl("req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", "2", "-subj", f"/CN={name}", "-keyout",
-                f"{d}/{name}.key", "-out", f"{d}/{name}.crt")
+                f"{d}/{name}.key", "-out", f"{d}/{name}.crt", "-addext", "keyUsage=critical,keyCertSign,cRLSign")
 
     def cert(name, issuer, ext):
         with open(f"{d}/{name}.ext", "w") as f:

@@ -72,6 +72,8 @@ class Files:
         """The gateway's answer; None: there was none."""
         try:
             tls = ssl.create_default_context(cafile=self.dir + "/ca.crt")
+            # Certificates that derive from raft.password are the same in all releases, so they lack the key IDs that Python 3.13 asks for.
+            tls.verify_flags &= ~ssl.VERIFY_X509_STRICT
             tls.load_cert_chain(self.dir + "/client.crt", self.dir + "/client.key")
             with urllib.request.urlopen(self.url + path, json.dumps(body).encode(), timeout=timeout, context=tls) as r:
                 return json.loads(r.read())
