@@ -16,7 +16,7 @@ need_engine() { # packages beside it
 	[ "$(id -u)" -eq 0 ] || missing "a Docker Engine needs root"
 	command -v dockerd >/dev/null || set -- docker.io "$@"
 	# Since Debian 13 the client is a package of its own.
-	command -v docker >/dev/null || grep -q '^12\.' /etc/debian_version || set -- docker-cli "$@"
+	type -P docker >/dev/null || grep -q '^12\.' /etc/debian_version || set -- docker-cli "$@"
 	log=$(mktemp) || exit 1
 	tests/deps-install.sh "$@" >"$log" 2>&1 || {
 		tail -n 3 "$log"

@@ -11,6 +11,7 @@ from guide_reader import Reader
 from guide_site import POSTGRESQL, site
 
 FIRST_PAGES = 3
+NEWER_REFUSAL = ("login rejected", "no authentication method is found")
 
 
 def follow(work, pages, outdated, rewrite):
@@ -21,9 +22,11 @@ def follow(work, pages, outdated, rewrite):
 
 
 def for_this_debian(page):
-    """The pages show Debian 12. A later one has another PostgreSQL, and a PgBouncer that needs no warning."""
+    """The pages show Debian 12. A later one has another PostgreSQL, and a PgBouncer with other messages."""
     for step in page.steps if INSTALLED_MAJOR > 15 else ():
         step.shown = [re.sub(r"\b15(?=\.\d| main)", str(INSTALLED_MAJOR), line) for line in step.shown if "PgBouncer 1.18" not in line]
+        step.shown = [line.replace(*NEWER_REFUSAL) for line in step.shown]
+        step.until = step.until.replace(*NEWER_REFUSAL)
     return page
 
 
