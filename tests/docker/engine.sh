@@ -15,8 +15,8 @@ need_engine() { # packages beside it
 	local log
 	[ "$(id -u)" -eq 0 ] || missing "a Docker Engine needs root"
 	command -v dockerd >/dev/null || set -- docker.io "$@"
-	# Since Debian 13 the client is a package of its own.
-	type -P docker >/dev/null || grep -q '^12\.' /etc/debian_version || set -- docker-cli "$@"
+	# Since Debian 13 the client and its builder are packages of their own.
+	type -P docker >/dev/null || grep -q '^12\.' /etc/debian_version || set -- docker-cli docker-buildx "$@"
 	log=$(mktemp) || exit 1
 	tests/deps-install.sh "$@" >"$log" 2>&1 || {
 		tail -n 3 "$log"
