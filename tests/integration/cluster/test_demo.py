@@ -70,7 +70,8 @@ def test_demo(work, store):
         assert alive(postmaster)
         pids.append(postmaster)
         if store == "etcd3":
-            subprocess.run([*listing[:-1], "pause", "--wait"], check=True, timeout=60)
+            # The list still shows the killed agent's key, while the new one may refuse requests until its worker runs.
+            wait_until(lambda: subprocess.run([*listing[:-1], "pause", "--wait"], timeout=60).returncode == 0, 60, "the pause", every=0.5)
         # The terminal is closed while one supervisor is frozen, as the demo suggests, and a second signal follows.
         os.kill(next(int(pid) for name, pid in supervisors.items() if name != leader), signal.SIGSTOP)
         demo.signal(signal.SIGHUP)
