@@ -28,6 +28,8 @@ else
 	tests=("${@:2}")
 	# Some tests of the whole suite keep a processor busy, and others have tight time limits.
 	jobs=${JOBS:-$(nproc)} distribution=load root_jobs=()
+	# The tests that need root take about half as long as all others together, so they get half as many processes.
+	[ "$jobs" -lt 4 ] || root_jobs=(-n $((jobs / 2)) --dist loadgroup)
 	[ -z "${1:-}" ] || pytest+=(-k "$1")
 fi
 pytest+=("${tests[@]:-tests/integration}")
