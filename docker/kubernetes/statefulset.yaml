@@ -20,8 +20,9 @@ data:
       pg_hba:
       - local all all trust
       - local replication all trust
-      - host replication standby all scram-sha-256
-      - host all postgres,standby,rewind all scram-sha-256
+      - hostssl replication standby all scram-sha-256
+      - hostssl all postgres,standby,rewind all scram-sha-256
+      - host all postgres,standby,rewind all reject
       - "host all all all scram-sha-256"
     bootstrap:
       dcs:
@@ -96,7 +97,7 @@ spec:
       labels: {application: pgregent, cluster-name: shop}
       annotations:
         # The agent does not watch its file, so a change must restart the pods.
-        pgregent/settings: "4bdf36e2038bed779284cb86e3025edc41a6bdf3482653954bfc1512cadf012a"
+        pgregent/settings: "dbdeb9e306debbaca5cb1134aeea6d2b35abc794e422d33baa6369e626e99e22"
     spec:
       serviceAccountName: pgregent
       # The variables for a Service named etcd or pgbackrest would be read as settings.

@@ -29,6 +29,7 @@ bootstrap:
   - data-checksums
 
 # The addresses of the pods, such as 10.244.0.0/16. The members' roles postgres, standby and rewind can then log in only from there.
+# A Service of the type NodePort or LoadBalancer needs it.
 podNetwork: ""
 
 # The rules of pg_hba.conf for all other roles.

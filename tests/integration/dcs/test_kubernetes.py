@@ -388,7 +388,7 @@ def test_manifests(server, work):
     env = dict(os.environ, PATRONI_NAME="shop-0", PATRONI_SUPERUSER_PASSWORD="x", PATRONI_REPLICATION_PASSWORD="x",
                PATRONI_SUPERUSER_USERNAME="postgres", PATRONI_REPLICATION_USERNAME="standby", PATRONI_KUBERNETES_NAMESPACE=server.namespace,
                PATRONI_KUBERNETES_POD_IP="10.0.0.9", PATRONI_KUBERNETES_CONTEXT=server.section_at(server.client)["context"],
-               PGREGENT_CONTAINER="1", POD_IP="10.0.0.9", PATRONI_POSTGRESQL_BIN_DIR=os.path.dirname(pg_bin("postgres")))
+               PGREGENT_CONTAINER="1", POD_IP="10.0.0.9", ALLOW_NOSSL="true", PATRONI_POSTGRESQL_BIN_DIR=os.path.dirname(pg_bin("postgres")))
     for kind, text in [d for name in ("rbac.yaml", "statefulset.yaml") for d in documents(os.path.join(ROOT, "docker/kubernetes", name))]:
         if kind in ("ServiceAccount", "Role", "RoleBinding"):
             continue  # the members of these tests live by them

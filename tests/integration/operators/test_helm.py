@@ -127,7 +127,8 @@ def test_the_plain_manifests_are_those_of_the_chart(work):
 def test_bad_values_are_refused_by_name(work):
     s3 = "backup.repository=s3://b/p,backup.s3.endpoint=localhost"
     for values, refusal in {
-            "podNetwork=10.0.0.1": "/podNetwork.*10.0.0.1",
+            "podNetwork=10.0.0.1": "/podNetwork.*10.0.0.1", "services.read.type=NodePort": "services.read.type=NodePort .*set podNetwork",
+            "services.write.type=LoadBalancer": "services.write.type=LoadBalancer .*set podNetwork",
             "replica=3": "'replica' not allowed", "replicas=-1": "/replicas.*-1", "storage.size=10GB": "/storage/size.*10GB.*Gi",
             "services.write.type=Public": "/services/write/type.*LoadBalancer", "pgHba={host all}": "/pgHba/0.*host all",
             "bootstrap.dcs.ttl=15": "bootstrap.dcs.ttl=15.*30", "bootstrap.dcs.postgresql.pg_hba={x}": "pg_hba.*pgHba",
@@ -151,7 +152,7 @@ def test_values_reach_the_objects(shop):
     noted = {"annotations": {"a": "1"}}
     shop.helm("install", CHART, **as_given, **of_container, env=[{"name": "TZ", "value": "UTC"}], podAnnotations={"a": "1"}, existingSecret="own",
               antiAffinity="required", topologyKey="zone", storage={"size": "1Ti", "className": "fast"}, serviceAccount={"name": "db", **noted},
-              services={"write": {"type": "LoadBalancer", **noted}, "read": {"type": "NodePort", **noted}})
+              services={"write": {"type": "LoadBalancer", **noted}, "read": {"type": "NodePort", **noted}}, podNetwork="10.9.0.0/16")
     wait_until(lambda: "spec" in shop.space.get("pods/shop-0"), 120, "the pod is admitted")
     spec, claim = (shop.space.get(what)["spec"] for what in ("pods/shop-0", "persistentvolumeclaims/pgdata-shop-0"))
     container, = shop.server.change("GET", shop.set_path, None)["spec"]["template"]["spec"]["containers"]
@@ -200,6 +201,8 @@ def test_failover_upgrade_restore_and_reinstall(shop):
     assert first.rest("/config", "PATCH", {"ttl": 99})[0] == 401
     with pytest.raises(psycopg2.OperationalError, match="no pg_hba.conf entry"):
         first.sql("SELECT 1", user="other", password="x")
+    with pytest.raises(psycopg2.OperationalError, match="pg_hba.conf rejects connection.*no encryption"):
+        first.sql("SELECT 1", **{**shop.login(), "sslmode": "disable"})
     # All pods of the test share one host, so no client can come from another address.
     rules = first.sql("SELECT address, auth_method FROM pg_hba_file_rules WHERE 'postgres' = ANY (user_name) ORDER BY line_number")
     assert rules == [("samehost", "scram-sha-256"), ("10.9.0.0", "scram-sha-256"), ("all", "reject")]

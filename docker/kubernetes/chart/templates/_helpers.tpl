@@ -34,12 +34,10 @@ postgresql:
   - local all all trust
   - local replication all trust
   {{- range ternary (list "all") (list "samehost" .Values.podNetwork) (empty .Values.podNetwork) }}
-  - host replication standby {{ . }} scram-sha-256
-  - host all postgres,standby,rewind {{ . }} scram-sha-256
+  - hostssl replication standby {{ . }} scram-sha-256
+  - hostssl all postgres,standby,rewind {{ . }} scram-sha-256
   {{- end }}
-  {{- if .Values.podNetwork }}
   - host all postgres,standby,rewind all reject
-  {{- end }}
   {{- range .Values.pgHba }}
   - {{ quote . }}
   {{- end }}

@@ -8,6 +8,12 @@
   {{- fail (printf "release name %q: a cluster %q has a Service of this name; choose one that does not end in %s" $name (trimSuffix . $name) .) }}
 {{- end }}
 
+{{- range $kind, $service := .Values.services }}
+  {{- if and (has $service.type (list "NodePort" "LoadBalancer")) (not $.Values.podNetwork) }}
+    {{- fail (printf "services.%s.type=%s would let the superuser log in from outside of Kubernetes: set podNetwork to the addresses of the pods, such as 10.244.0.0/16" $kind $service.type) }}
+  {{- end }}
+{{- end }}
+
 {{- with .Values.bootstrap.dcs }}
   {{- $least := add .loop_wait (mul 2 .retry_timeout) }}
   {{- if lt (int64 .ttl) $least }}
