@@ -146,8 +146,11 @@ void step_push(struct job *j, const char *file)
 	if (getcwd(j->cwd.s, sizeof(j->cwd.s)) == NULL)
 		fail("could not read the current directory: %m");
 	check_directory(j);
-	const char *const args[] = { "archive-push", file,
-		verdict == PUSH_ALONE ? "--no-archive-async" : NULL, NULL };
+	/* An asynchronous push needs the same lock as stanza-create and stanza-upgrade. If it loses
+	 * that lock, it waits for all of archive-timeout, and the first backup fails. */
+	bool alone = verdict == PUSH_ALONE || json_is_true(json_path(j->request, "stanza_pending"));
+	const char *const args[] = { "archive-push", file, alone ? "--no-archive-async" : NULL,
+		NULL };
 	if (repo_try_warned(&r, 0, args, &output))
 		fputs(buf_str(&output), stderr);
 	else if (strstr(buf_str(&output), DIFFERENT_FILE) == NULL || !give_up(j, &f))

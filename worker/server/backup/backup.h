@@ -84,6 +84,7 @@ struct backup {
 		int64_t replaced_version;
 		int64_t next_ms; /* earliest time for the next write of /repository */
 		char label_in_files[RESTORE_LABEL_BYTES];
+		bool current_in_files;
 	} key;
 	/* The repository that a reload has replaced or removed, until its end is noted in it. */
 	struct backup_repository former;

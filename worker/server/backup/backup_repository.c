@@ -39,6 +39,16 @@ static void place_of(const struct backup_repository *repo, char out[static REPOS
 	utf8_copy(out, REPOSITORY_PLACE_BYTES, buf_str(&text));
 }
 
+/* Returns true if a leader has seen that the configured stanza belongs to this database system. */
+static bool stanza_is_current(const struct server *srv)
+{
+	const struct cluster_repository *known = remembered(srv);
+	char place[REPOSITORY_PLACE_BYTES];
+	place_of(&srv->backup->set.own, place);
+	return known != NULL && str_eq(known->system_id, srv->store->c->init) &&
+	       str_eq(known->place, place);
+}
+
 void backup_repository_describe(const struct server *srv, json_t *request)
 {
 	const struct cluster_repository *known = remembered(srv);
@@ -46,6 +56,7 @@ void backup_repository_describe(const struct server *srv, json_t *request)
 	char place[REPOSITORY_PLACE_BYTES];
 	place_of(&srv->backup->set.own, place);
 	json_object_set_new(request, "place", json_string(place));
+	json_object_set_new(request, "stanza_pending", json_boolean(!stanza_is_current(srv)));
 	if (json_object_get(options, "repo1-type") == NULL &&
 		json_object_get(options, "repo1-host") == NULL)
 		json_object_set(request, "directory", json_object_get(options, "repo1-path"));
@@ -70,13 +81,11 @@ static void write_when_changed(struct server *srv)
 {
 	struct backup *b = srv->backup;
 	const struct cluster *c = srv->store->c;
-	const struct cluster_repository *known = remembered(srv);
 	char place[REPOSITORY_PLACE_BYTES];
-	place_of(&b->set.own, place);
 	if (clock_boot_ms() < b->key.next_ms ||
-		(known != NULL && str_eq(known->system_id, c->init) &&
-			str_eq(known->place, place) && str_eq(known->backup, b->seen.label)))
+		(stanza_is_current(srv) && str_eq(c->repository.backup, b->seen.label)))
 		return;
+	place_of(&b->set.own, place);
 	json_auto_t *value = json_pack(
 		"{s:s,s:s,s:s}", "system_id", c->init, "place", place, "backup", b->seen.label);
 	AUTO_FREE char *text = value != NULL ? json_compact(value) : NULL;
@@ -97,7 +106,9 @@ void backup_repository_follow(struct server *srv)
 	const char *label = known != NULL ? known->backup : "";
 	if (!backup_configured(srv))
 		return;
-	if (!str_eq(label, b->key.label_in_files)) {
+	bool current = stanza_is_current(srv);
+	if (!str_eq(label, b->key.label_in_files) || current != b->key.current_in_files) {
+		b->key.current_in_files = current;
 		utf8_copy(b->key.label_in_files, sizeof(b->key.label_in_files), label);
 		backup_write_files(srv);
 	}
