@@ -59,6 +59,7 @@ def test_verify_finds_a_table_without_its_file(backups):
     n0, = b.c.members
     n0.sql("CREATE TABLE gone(v int)")
     file = n0.sql("SELECT pg_relation_filepath('gone')")[0][0]
+    n0.sql("CHECKPOINT")  # A later one would crash the server when it cannot sync the new file.
     os.unlink("%s/data/%s" % (n0.dir, file))
     b.back_up()
     assert "lacks the file %s of public.gone" % file in b.ctl("backup", "verify", status=1)

@@ -182,7 +182,9 @@ def test_settings_and_files(work):
         log = m.proc.text()
         for told in (log, check):
             assert "did you mean max_connections?" in told and "allowed: an integer, without a unit (in 8kB) or with a unit" in told
-        assert log.count("did you mean max_connections?") == 1 and "statement_timeout" not in log + check
+        assert log.count("did you mean max_connections?") == 1 and "statement_timeout" not in check
+        # The server logs the agent's queries, and one of them names this setting.
+        assert [line for line in log.splitlines() if "statement_timeout" in line and " LOG:  " not in line] == []
         assert m.sql("SELECT name, setting FROM pg_settings WHERE name IN ('work_mem', 'enable_sort', 'search_path',"
                      " 'statement_timeout', 'shared_buffers') ORDER BY name") == [
             ("enable_sort", "off"), ("search_path", "a, b"), ("shared_buffers", "16384"), ("statement_timeout", "7000"),

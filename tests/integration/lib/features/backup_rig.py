@@ -38,7 +38,7 @@ def fetched(name: str, path: str) -> str:
 
 def newer_pgbackrest() -> str:
     """One that reads the version that the tests upgrade to."""
-    return fetched("pgbackrest" if servers.UPGRADE_MAJOR == 17 else "pgbackrest-newest", "usr/bin/pgbackrest")
+    return fetched("pgbackrest" if servers.UPGRADE_MAJOR == 17 and not servers.NEWEST else "pgbackrest-newest", "usr/bin/pgbackrest")
 
 
 def set_section(m: Member, section: dict | None) -> None:
