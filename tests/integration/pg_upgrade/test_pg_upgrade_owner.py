@@ -68,6 +68,11 @@ RUN = {
                "CREATE TABLE {f}_t (id int) PARTITION BY RANGE ({f}_outer(id))",
     "as_default": "CREATE FUNCTION {f}_outer(a int, b int = {f}(1)) RETURNS int IMMUTABLE LANGUAGE plpgsql AS 'BEGIN RETURN a; END';"
                   "CREATE TABLE {f}_t (id int) PARTITION BY RANGE ({f}_outer(id))",
+    "of_null": "CREATE FUNCTION {f}_inner(a int, b int = NULL) RETURNS int STRICT IMMUTABLE LANGUAGE plpgsql AS 'BEGIN RETURN a; END';"
+               "CREATE TABLE {f}_t (id int, g int GENERATED ALWAYS AS ({f}({f}_inner(id))) STORED)",
+    "by_output": DOMAIN + "CREATE FUNCTION {f}_pair(OUT x {f}_d[], OUT y int) LANGUAGE plpgsql AS 'BEGIN END';"
+                          "CREATE FUNCTION {f}_outer(int) RETURNS bool IMMUTABLE LANGUAGE sql AS $$ SELECT (public.{f}_pair()).x = '{{1}}' $$;"
+                          "CREATE TABLE {f}_t (id int, g bool GENERATED ALWAYS AS ({f}_outer(id)) STORED)",
     "as_operator": "CREATE OPERATOR @! (rightarg = int, function = {f}); CREATE TABLE {f}_t (id int) PARTITION BY RANGE ((id + (@! 1)))",
     "analyzed": "RESET ROLE; CREATE TABLE {f}_t AS SELECT 1 AS id; CREATE INDEX ON {f}_t ({f}(id)); SET ROLE app",
 }

@@ -61,8 +61,8 @@ static enum value finish(struct node *n, expression_visit_fn visit, void *arg)
 	case SHAPE_CALL: break;
 	}
 	n->call.constant = !n->has_variable;
-	bool inlined = visit(&n->call, arg);
-	return n->has_variable && !n->has_unknown && !inlined ? VALUE_VARIABLE : VALUE_UNKNOWN;
+	bool folds = visit(&n->call, arg);
+	return n->has_variable && !n->has_unknown && !folds ? VALUE_VARIABLE : VALUE_UNKNOWN;
 }
 
 static void add_argument(struct node *n, enum value value)

@@ -9,7 +9,8 @@ struct expression_call {
 	bool constant;			     /* all its arguments may simplify to constants */
 };
 
-/* Returns whether the planner may replace the call by the function's body. */
+/* Returns whether the call may become a constant whatever its arguments are: the planner inlines a
+ * body, and makes a strict function NULL if one of its defaults is. */
 typedef bool (*expression_visit_fn)(const struct expression_call *call, void *arg);
 
 /* Visits each call, the inner ones first. Returns false if the tree is malformed or too deep. */

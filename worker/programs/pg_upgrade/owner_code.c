@@ -102,22 +102,24 @@ static const char simplified_sql[] =
 	" FROM stored WHERE use <> '' AND tree ~ '(funcid|opno) \\d{5}'";
 
 /* Describes the function $1, and the one that negates the operator $2: its name if an ordinary role
- * owns it, whether it is immutable, whether it is inlined, and whether its defaults or its inlined
- * body can reach more such code. A body in a string has no recorded dependencies, so it counts as
- * using all that it could name. A long name may be written longer than it is stored. */
+ * owns it, whether it is immutable, whether a call with a column can become a constant, and whether
+ * its defaults or its inlined body can reach more such code. A body in a string has no recorded
+ * dependencies, so it counts as using all that it could name, and a literal in it may be of any type.
+ * A long name may be written longer than it is stored. */
 static const char function_sql[] =
 	", reached AS (SELECT oid, proname FROM pg_proc WHERE proowner" ORDINARY
 	"  AND (provolatile = 'i' OR prolang = 14 OR pronargdefaults > 0)"
-	"  OR oid >= 16384 AND (proargtypes::oid[] || prorettype) && ARRAY(SELECT type FROM checked)),"
+	"  OR oid >= 16384 AND (proargtypes::oid[] || proallargtypes || prorettype) && ARRAY(SELECT type FROM checked)),"
 	" names(name) AS (SELECT proname FROM reached"
 	"  UNION SELECT typname FROM pg_type JOIN checked ON type = oid),"
 	" operators AS (SELECT o.oid, o.oprname FROM pg_operator o LEFT JOIN pg_operator n ON n.oid = o.oprnegate"
 	"  JOIN reached r ON r.oid IN (o.oprcode, n.oprcode) WHERE o.oid >= 16384)"
-	" SELECT CASE WHEN p.proowner" ORDINARY " THEN " FUNCTION_TEXT("p") " END, provolatile = 'i', inlined,"
+	" SELECT CASE WHEN p.proowner" ORDINARY " THEN " FUNCTION_TEXT("p") " END, provolatile = 'i',"
+	" inlined OR proisstrict AND pronargdefaults > 0,"
 	" EXISTS (SELECT FROM regexp_matches(concat(proargdefaults, to_jsonb(p) ->> 'prosqlbody'),"
 	"  '(?:funcid|opno) (\\d{5,})', 'g') m WHERE m[1]::oid IN (SELECT oid FROM reached UNION SELECT oid FROM operators))"
 	" OR inlined AND (prosrc ~* 'u&\"'"
-	"  OR prosrc ~ '[''$]\\D' AND (proargtypes::oid[] || prorettype) && ARRAY(SELECT type FROM checked)"
+	"  OR prosrc ~ '[''$]\\D' AND EXISTS (SELECT FROM checked)"
 	"  OR EXISTS (SELECT FROM names WHERE CASE WHEN octet_length(name) > 59 THEN prosrc ~ '\\S{60}|\"'"
 	"   ELSE " WORDS("name") " <@ " WORDS("prosrc") " END)"
 	"  OR EXISTS (SELECT FROM operators WHERE strpos(replace(prosrc, '!=', '!=<>'), oprname::text) > 0)"
@@ -176,7 +178,7 @@ static json_t *describe(struct search *s, const struct expression_call *call)
 		if (json_array_append_new(
 			    known, json_pack("{s:o,s:b,s:b,s:b}", "code",
 					   json_string_nocheck(PQgetvalue(rows, i, 0)), "immutable",
-					   is_true(rows, i, 1), "inlined", is_true(rows, i, 2),
+					   is_true(rows, i, 1), "folds", is_true(rows, i, 2),
 					   "reaches", is_true(rows, i, 3))) < 0)
 			fail("out of memory");
 	}
@@ -189,7 +191,7 @@ static json_t *describe(struct search *s, const struct expression_call *call)
 static bool visit(const struct expression_call *call, void *arg)
 {
 	struct search *s = arg;
-	bool inlined = false, constant = call->constant || s->constant_columns;
+	bool folds = false, constant = call->constant || s->constant_columns;
 	json_t *function;
 	size_t i;
 	if (call->function_oid < FIRST_USER_OID && call->operator_oid < FIRST_USER_OID)
@@ -198,13 +200,13 @@ static bool visit(const struct expression_call *call, void *arg)
 	json_array_foreach(functions, i, function)
 	{
 		const char *code = json_string_value(json_object_get(function, "code"));
-		inlined |= json_is_true(json_object_get(function, "inlined"));
+		folds |= json_is_true(json_object_get(function, "folds"));
 		if (code[0] != '\0' &&
 			(json_is_true(json_object_get(function, "reaches")) ||
 				(constant && json_is_true(json_object_get(function, "immutable")))))
 			add(s, code, s->object);
 	}
-	return inlined;
+	return folds;
 }
 
 void owner_code_find(PGconn *conn, struct owner_code *code)
