@@ -3,7 +3,6 @@
  * admits nobody, and if it keeps a password out, it rejects every client that it might match.
  * Worker process. */
 #include <arpa/inet.h>
-#include <stdio.h>
 #include <string.h>
 
 #include "common/core/str.h"
@@ -15,9 +14,8 @@ static bool is_plain_list(const struct hba_field *f)
 {
 	static const char plain[] =
 		"abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-.,";
-	return !f->has_quotes && strlen(f->text) + 1 < sizeof(f->text) &&
-	       f->text[strspn(f->text, plain)] == '\0' && !str_in_list("samerole", f->text, ',') &&
-	       !str_in_list("samegroup", f->text, ',');
+	return !f->has_quotes && f->text[strspn(f->text, plain)] == '\0' &&
+	       !str_in_list("samerole", f->text, ',') && !str_in_list("samegroup", f->text, ',');
 }
 
 static unsigned ip_bytes(const char *text, unsigned char out[static 16])
@@ -76,16 +74,17 @@ static const char *method_of(const char *method, bool has_options)
 /* Removes that keyword, for which PgBouncer would skip the rule. False: no database is left. */
 static bool without_replication(struct hba_field *f)
 {
-	char words[sizeof(f->text)], *rest = words;
+	char *rest = f->text;
 	size_t len = 0;
 	if (f->has_quotes)
 		return true;
-	memcpy(words, f->text, sizeof(words));
-	f->text[0] = '\0';
 	for (const char *word; (word = strsep(&rest, ",")) != NULL;) {
-		if (!str_eq(word, "replication"))
-			len += (size_t)snprintf(f->text + len, sizeof(f->text) - len, "%s%s",
-				len > 0 ? "," : "", word);
+		if (str_eq(word, "replication"))
+			continue;
+		if (len > 0)
+			f->text[len++] = ',';
+		memmove(f->text + len, word, strlen(word) + 1);
+		len += strlen(f->text + len);
 	}
 	return len > 0;
 }
@@ -95,8 +94,11 @@ static void translate_line(const char *line, struct buf *out)
 {
 	struct hba_field f[HBA_FIELDS_MAX];
 	unsigned char unused[16];
-	char head[3 * sizeof(f[0].text)], network[64];
-	unsigned count = hba_split(line, f);
+	char network[64];
+	AUTO(buf) head = BUF_INIT(LIMIT_CONFIG_FILE);
+	AUTO_FREE char *texts = NULL;
+	unsigned count = hba_split(line, f, &texts);
+	out->failed |= texts == NULL;
 	if (count == 0 || str_eq(f[0].text, "local") || str_eq(f[0].text, "hostgssenc") ||
 		(count > 1 && !without_replication(&f[1])))
 		return;
@@ -111,9 +113,11 @@ static void translate_line(const char *line, struct buf *out)
 		     (has_network || str_eq(f[3].text, "all"));
 	if (method != NULL && !exact)
 		return;
-	snprintf(head, sizeof(head), "%s %s %s", str_ends(f[0].text, "ssl") ? f[0].text : "host",
+	buf_addf(&head, "%s %s %s", str_ends(f[0].text, "ssl") ? f[0].text : "host",
 		is_plain_list(&f[1]) ? f[1].text : "all", is_plain_list(&f[2]) ? f[2].text : "all");
-	add_rule(out, head, has_network ? network : NULL, method != NULL ? method : "reject");
+	out->failed |= head.failed;
+	add_rule(out, buf_str(&head), has_network ? network : NULL,
+		method != NULL ? method : "reject");
 }
 
 void hba_translate(const json_t *rules, const char *own_role, struct buf *out)
@@ -126,13 +130,10 @@ void hba_translate(const json_t *rules, const char *own_role, struct buf *out)
 		buf_add_quoted(out, '"', own_role);
 		buf_addf(out, " %s md5\n", i == 0 ? "0.0.0.0/0" : "::/0");
 	}
-	for (size_t i = 0; i < json_array_size(rules); i++) {
-		const char *line = json_string_value(json_array_get(rules, i));
-		if (str_eq(line, buf_str(&own)))
-			continue;
-		for (; line != NULL && *line != '\0'; line += *line == '\n') {
+	json_auto_t *lines = hba_lines(rules);
+	for (size_t i = 0; i < json_array_size(lines); i++) {
+		const char *line = json_string_value(json_array_get(lines, i));
+		if (!str_eq(line, buf_str(&own)))
 			translate_line(line, out);
-			line += strcspn(line, "\n");
-		}
 	}
 }

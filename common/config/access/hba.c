@@ -2,11 +2,14 @@
 #include "common/config/access/hba.h"
 
 #include <arpa/inet.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "common/core/buf.h"
 #include "common/core/limits.h"
 #include "common/core/str.h"
+
+#define WORD_BYTES 512 /* Only a pattern or a path can be longer. */
 
 const char *const hba_lists[HBA_LISTS] = { "pg_hba", "pg_hba_primary", "pg_hba_replica",
 	"pg_hba_standby_leader" };
@@ -15,15 +18,14 @@ const char *const hba_ident_lists[HBA_LISTS] = { "pg_ident", "pg_ident_primary",
 
 /* ---- lines and fields ---- */
 
-/* One field: words with commas between them, blanks after a comma included. */
-static const char *next_field(const char *p, struct hba_field *f)
+/* One field: words with commas between them, blanks after a comma included. `text` has room for
+ * the rest of the line. */
+static const char *next_field(const char *p, struct hba_field *f, char *text)
 {
 	size_t n = 0;
 	bool in_quotes = false;
 	p += strspn(p, " \t");
-	memset(f, 0, sizeof(*f));
-	f->quoted = *p == '"';
-	f->written = p;
+	*f = (struct hba_field){ .text = text, .quoted = *p == '"', .written = p };
 	for (; *p != '\0' && *p != '\n' && (in_quotes || *p != '#'); p++) {
 		if (p[0] == '\\' && p[1] == '\n') {
 			p++;
@@ -39,20 +41,22 @@ static const char *next_field(const char *p, struct hba_field *f)
 				continue;
 			break;
 		}
-		if (n + 1 < sizeof(f->text))
-			f->text[n++] = *p;
+		text[n++] = *p;
 	}
+	text[n] = '\0';
 	f->written_len = (int)(p - f->written);
 	return p;
 }
 
-unsigned hba_split(const char *line, struct hba_field out[static HBA_FIELDS_MAX])
+unsigned hba_split(const char *line, struct hba_field out[static HBA_FIELDS_MAX], char **out_texts)
 {
 	unsigned count = 0;
-	for (const char *p = line; count < HBA_FIELDS_MAX; count++) {
-		p = next_field(p, &out[count]);
-		if (out[count].text[0] == '\0')
+	char *text = *out_texts = malloc(strlen(line) + HBA_FIELDS_MAX);
+	for (const char *p = line; text != NULL && count < HBA_FIELDS_MAX; count++) {
+		p = next_field(p, &out[count], text);
+		if (text[0] == '\0')
 			break;
+		text += strlen(text) + 1;
 	}
 	return count;
 }
@@ -89,10 +93,14 @@ json_t *hba_lines(const json_t *setting)
 
 bool hba_same_rule(const char *a, const char *b)
 {
+	AUTO_FREE char *text_a = malloc(strlen(a) + 1);
+	AUTO_FREE char *text_b = malloc(strlen(b) + 1);
+	if (text_a == NULL || text_b == NULL)
+		return str_eq(a, b);
 	for (bool first = true;; first = false) {
 		struct hba_field x, y;
-		a = next_field(a, &x);
-		b = next_field(b, &y);
+		a = next_field(a, &x, text_a);
+		b = next_field(b, &y, text_b);
 		if (!str_eq(x.text, y.text) || x.has_quotes != y.has_quotes)
 			return false;
 		if (x.text[0] == '\0')
@@ -105,7 +113,13 @@ bool hba_same_rule(const char *a, const char *b)
 struct rule {
 	struct hba_field f[HBA_FIELDS_MAX];
 	const char *address, *mask, *method, *option; /* NULL = none */
+	char *texts;
 };
+
+static void rule_done(struct rule *r)
+{
+	free(r->texts);
+}
 
 static unsigned ip_bytes(const char *text, size_t len, unsigned char out[static 16])
 {
@@ -121,7 +135,7 @@ static unsigned ip_bytes(const char *text, size_t len, unsigned char out[static 
 static bool read_rule(const char *line, struct rule *r)
 {
 	unsigned char unused[16];
-	unsigned count = hba_split(line, r->f), at = 3;
+	unsigned count = hba_split(line, r->f, &r->texts), at = 3;
 	r->address = r->mask = NULL;
 	if (count > at && !str_eq(r->f[0].text, "local")) {
 		r->address = r->f[at++].text;
@@ -158,7 +172,7 @@ static enum hba_answer match_name(const struct hba_field *f, const char *name, c
 	enum hba_answer best = HBA_NO;
 	for (const char *p = f->text; *p != '\0';) {
 		size_t n = strcspn(p, ",");
-		char word[sizeof(f->text)];
+		char word[WORD_BYTES];
 		bool is_keyword = !(f->quoted && p == f->text);
 		if (!str_copy_n(word, sizeof(word), p, n))
 			return HBA_MAYBE;
@@ -221,9 +235,9 @@ enum hba_answer hba_admits(const json_t *lines, const struct hba_login *login)
 {
 	bool may_pass = false, may_fail = false, decided = false;
 	for (size_t i = 0; i < json_array_size(lines) && !decided; i++) {
-		struct rule r;
+		AUTO(rule) r = { 0 };
 		bool is_rule = read_rule(json_string_value(json_array_get(lines, i)), &r);
-		if (str_starts(r.f[0].text, "include"))
+		if (r.texts == NULL || str_starts(r.f[0].text, "include"))
 			return HBA_MAYBE;
 		enum hba_answer matches = is_rule ? match(&r, login) : HBA_NO;
 		if (matches == HBA_NO)
@@ -236,14 +250,14 @@ enum hba_answer hba_admits(const json_t *lines, const struct hba_login *login)
 
 bool hba_rejects_address(const char *line, const char *address)
 {
-	struct rule r;
+	AUTO(rule) r = { 0 };
 	return read_rule(line, &r) && str_eq(r.method, "reject") &&
 	       least(match_way(r.f[0].text, HBA_TLS), match_address(&r, address)) == HBA_YES;
 }
 
 bool hba_admits_elsewhere(const char *line, const char *address)
 {
-	struct rule r;
+	AUTO(rule) r = { 0 };
 	return read_rule(line, &r) && !str_eq(r.method, "reject") &&
 	       match_address(&r, address) == HBA_NO;
 }

@@ -12,15 +12,16 @@ extern const char *const hba_lists[HBA_LISTS];
 extern const char *const hba_ident_lists[HBA_LISTS];
 
 struct hba_field {
-	char text[512];	     /* of a list: its words, separated by commas */
+	char *text;	     /* of a list: its words, separated by commas */
 	bool quoted;	     /* the first word: then it is a name, never a keyword */
 	bool has_quotes;     /* in any word */
 	const char *written; /* the field in the line, with its quotes */
 	int written_len;
 };
 
-/* Reads up to the end of the line or a comment, and returns the number of fields. */
-unsigned hba_split(const char *line, struct hba_field out[static HBA_FIELDS_MAX]);
+/* Reads up to the end of the line or a comment, and returns the number of fields. The caller frees
+ * *out_texts, which holds their texts. Without memory it is NULL, and no field is read. */
+unsigned hba_split(const char *line, struct hba_field out[static HBA_FIELDS_MAX], char **out_texts);
 /* The lines of a setting, which is a list or a block of text, as a new array. A continued line is
  * one element. NULL: the setting is empty or no such list, so the agent leaves the file alone. */
 json_t *hba_lines(const json_t *setting);

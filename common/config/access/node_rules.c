@@ -6,6 +6,7 @@
 
 #include "common/config/access/hba.h"
 #include "common/config/load/local.h"
+#include "common/config/params.h"
 #include "common/config/sections/pooler.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
@@ -194,7 +195,8 @@ static const char *password_method(const json_t *lines)
 static void admit_pooler(const char *rejection, const char *host, const char *method, json_t *out)
 {
 	struct hba_field f[HBA_FIELDS_MAX];
-	if (!hba_rejects_address(rejection, host) || hba_split(rejection, f) < 3 ||
+	AUTO_FREE char *texts = NULL;
+	if (!hba_rejects_address(rejection, host) || hba_split(rejection, f, &texts) < 3 ||
 		str_eq(f[1].text, "replication"))
 		return;
 	json_array_append_new(out,
@@ -245,6 +247,19 @@ static void put_in_front(json_t *postgresql, const char *key, json_t *missing, j
 	json_decref(missing);
 }
 
+/* A standby synchronizes failover slots in an ordinary session of the replication role. */
+static json_t *missing_with_slot_sync(
+	const json_t *tree, const json_t *postgresql, const json_t *lines)
+{
+	AUTO(buf) value = BUF_INIT(LIMIT_NAME);
+	json_t *missing = node_rules_missing(tree, lines);
+	params_text(params_get(json_object_get(postgresql, "parameters"), "sync_replication_slots"),
+		&value);
+	if (params_equal("bool", NULL, "on", buf_str(&value)))
+		need_own_role(tree, lines, role_of(tree, "replication"), "", missing);
+	return missing;
+}
+
 void node_rules_add(const json_t *tree, json_t *postgresql)
 {
 	if (!json_is_true(json_path(tree, "raft.managed")))
@@ -256,8 +271,8 @@ void node_rules_add(const json_t *tree, json_t *postgresql)
 					     ? with_poolers(tree, given)
 					     : json_incref(given);
 		if (rules != NULL)
-			put_in_front(
-				postgresql, hba_lists[i], node_rules_missing(tree, rules), rules);
+			put_in_front(postgresql, hba_lists[i],
+				missing_with_slot_sync(tree, postgresql, rules), rules);
 		if (maps != NULL)
 			put_in_front(postgresql, hba_ident_lists[i],
 				node_rules_missing_ident(tree, maps), maps);

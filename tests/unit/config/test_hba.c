@@ -155,6 +155,21 @@ static void test_pooler_passes_a_rejection(void **state)
 						      "all all all scram-sha-256\n");
 }
 
+static void test_the_end_of_a_long_list_counts(void **state)
+{
+	AUTO(buf) start = BUF_INIT(LIMIT_CONFIG_FILE);
+	(void)state;
+	buf_adds(&start, "host all first");
+	for (int i = 0; i < 2000; i++)
+		buf_addf(&start, ",tenant_%d", i);
+	json_auto_t *without = json_sprintf("%s all md5", buf_str(&start));
+	json_auto_t *with = json_sprintf("%s,last all md5", buf_str(&start));
+	assert_true(hba_same_rule(json_string_value(with), json_string_value(with)));
+	assert_false(hba_same_rule(json_string_value(with), json_string_value(without)));
+	assert_true(hba_lets_in(json_string_value(with), "last", "shop"));
+	assert_false(hba_lets_in(json_string_value(without), "last", "shop"));
+}
+
 static void test_agent_completes_the_map(void **state)
 {
 	json_auto_t *tree = node_of_init("{}");
@@ -259,6 +274,7 @@ int main(void)
 	const struct CMUnitTest tests[] = { cmocka_unit_test(test_lets_in),
 		cmocka_unit_test(test_agent_adds_what_is_missing),
 		cmocka_unit_test(test_pooler_passes_a_rejection),
+		cmocka_unit_test(test_the_end_of_a_long_list_counts),
 		cmocka_unit_test(test_agent_completes_the_map), cmocka_unit_test(test_one_rule),
 		cmocka_unit_test(test_refusals),
 		cmocka_unit_test(test_warnings_in_other_clusters) };

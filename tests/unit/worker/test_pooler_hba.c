@@ -9,6 +9,8 @@
 #include "worker/pooler/parts.h"
 
 #define EVERYWHERE(head, method) head " 0.0.0.0/0 " method "\n" head " ::/0 " method "\n"
+#define TEN_TIMES(text)		 text text text text text text text text text text
+#define TENANTS			 TEN_TIMES(TEN_TIMES("tenant,")) "last"
 
 static const char *const rows[][2] = {
 	{ "hostssl all all all scram-sha-256", EVERYWHERE("hostssl all all", "scram-sha-256") },
@@ -17,6 +19,10 @@ static const char *const rows[][2] = {
 		"hostnossl all app 10.1.0.0/20 md5\n" },
 	{ "host sameuser all fd00::1/64 trust", "host sameuser all fd00::/64 md5\n" },
 	{ "host all,replication bob ::1/128 reject", "host all bob ::1/128 reject\n" },
+	{ "host replication,a,replication,b all ::1/128 md5", "host a,b all ::1/128 md5\n" },
+	{ "host all " TENANTS " ::1/128 reject", "host all " TENANTS " ::1/128 reject\n" },
+	{ "host " TENANTS " all ::1/128 md5", "host " TENANTS " all ::1/128 md5\n" },
+	{ "host all a,\\\n b ::1/128 md5", "host all a,b ::1/128 md5\n" },
 	{ "local all all peer", "" },
 	{ "hostssl replication r all cert", "" },
 	{ "hostssl all \"pool\" all cert", "" },
