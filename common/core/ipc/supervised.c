@@ -79,6 +79,14 @@ static void on_works_at(int64_t at_ms, void *arg)
 	on_beat(v->loop, v);
 }
 
+void supervised_progress(struct supervised *v)
+{
+	if (v->timer_fd >= 0)
+		on_works_at(clock_boot_ms(), v);
+	else
+		supervised_ping(v);
+}
+
 static void take_ping(struct supervised *v, struct ipc_msg *m)
 {
 	if (m->fd_count == 1 && v->welcomed && v->timer_fd < 0) {

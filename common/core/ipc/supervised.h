@@ -63,6 +63,8 @@ void supervised_end(struct supervised *v, const char *why);
 void supervised_signal(struct supervised *v);
 /* A sign of life now, and the next in time: when the page is there, and with it the ttl. */
 void supervised_ping(struct supervised *v);
+/* Tells the supervisor that a long callback of the loop is making progress. */
+void supervised_progress(struct supervised *v);
 /* What cannot be sent is dropped: a supervisor that does not read is frozen, and asks again. */
 void supervised_send(
 	struct supervised *v, enum msg_type type, uint64_t id, const void *payload, int fd);

@@ -60,6 +60,41 @@ static void test_remove(void **state)
 	assert_int_equal(request(REQ(.op = FILES_REMOVE_DATA_DIR), NULL, NULL), ERR_OK);
 }
 
+static unsigned progress_calls;
+
+static void count_progress(void)
+{
+	progress_calls++;
+}
+
+static void test_hundreds_of_tablespaces(void **state)
+{
+	enum { COUNT = 300 };
+	static const uint32_t steps[] = { FILES_REWIND_END, FILES_REMOVE_DATA_DIR };
+	char location[40], name[80];
+	(void)state;
+	fill_data_dir();
+	for (int i = 0; i < COUNT; i++) {
+		snprintf(location, sizeof(location), "ts%d", i);
+		make(location);
+		snprintf(name, sizeof(name), "%s/PG_15_202209061", location);
+		make(name);
+		snprintf(name, sizeof(name), "data/pg_tblspc/%d", 20000 + i);
+		assert_int_equal(symlink(at(location), at(name)), 0);
+	}
+	fs_observe_progress(count_progress);
+	for (unsigned i = 0; i < ARRAY_LEN(steps); i++) {
+		progress_calls = 0;
+		assert_int_equal(request(REQ(.op = steps[i]), NULL, NULL), ERR_OK);
+		assert_true(progress_calls >= COUNT);
+	}
+	fs_observe_progress(NULL);
+	for (int i = 0; i < COUNT; i++) {
+		snprintf(name, sizeof(name), "ts%d/PG_15_202209061", i);
+		assert_false(there(name));
+	}
+}
+
 /* What others keep in the same places: an older cluster's tablespace, a mount point's directory,
  * notes. */
 static void test_remove_spares_others(void **state)
@@ -358,6 +393,7 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		CASE(test_remove),
+		CASE(test_hundreds_of_tablespaces),
 		CASE(test_remove_spares_others),
 		CASE(test_remove_unknown_version),
 		CASE(test_leftovers),

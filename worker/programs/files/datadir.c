@@ -86,13 +86,8 @@ static bool sane_target(const struct fs *fs, const char *path)
 
 void slow_add(struct slow *s, char part, const char *path)
 {
-	if (s->target_count >= DATADIR_TARGETS_MAX) {
-		log_error("over %d tablespaces: not removing %s", DATADIR_TARGETS_MAX, path);
-		return;
-	}
 	buf_add(&s->targets, &part, 1);
 	buf_add(&s->targets, path, strlen(path) + 1);
-	s->target_count++;
 }
 
 /* Of this data directory in all of its tablespace locations; "" = cannot be told. */
@@ -152,7 +147,7 @@ static void add_target(struct slow *s, const char *link, const char *version)
 	free(real);
 }
 
-static enum err_code collect_targets(struct slow *s, struct err *err)
+static void collect_targets(struct slow *s)
 {
 	char path[LIMIT_PATH + 300], version[64];
 	static const char *const wal[] = { "pg_wal", "pg_xlog" };
@@ -172,9 +167,7 @@ static enum err_code collect_targets(struct slow *s, struct err *err)
 	}
 	if (dir != NULL)
 		closedir(dir);
-	s->target_count = 0; /* this one always has its place */
 	slow_add(s, PART_DATA, s->fs->data_dir);
-	return s->targets.failed ? err_set(err, ERR_LIMIT, 0, "too many tablespaces") : ERR_OK;
 }
 
 /* ---- starting ---- */
@@ -187,7 +180,8 @@ static enum err_code start_data_dir(struct slow *s, struct err *err)
 			err, ERR_STATE, EBUSY, "process %d runs in %s", (int)user, s->fs->data_dir);
 	if (strcmp(s->fs->data_dir, "/") == 0)
 		return err_set(err, ERR_INVAL, 0, "%s cannot be a data directory", s->fs->data_dir);
-	return collect_targets(s, err);
+	collect_targets(s);
+	return ERR_OK;
 }
 
 static enum err_code start_one(struct slow *s, const char *path, struct err *err)
@@ -205,9 +199,7 @@ static enum err_code start_one(struct slow *s, const char *path, struct err *err
 enum err_code slow_start(struct slow *s, enum slow_kind kind, const struct fs *fs, const char *path,
 	const char *rest, size_t rest_len, struct err *err)
 {
-	*s = (struct slow){ .kind = kind,
-		.fs = fs,
-		.targets = BUF_INIT((size_t)(DATADIR_TARGETS_MAX + 1) * (LIMIT_PATH + 1)) };
+	*s = (struct slow){ .kind = kind, .fs = fs, .targets = BUF_INIT(DATADIR_TARGETS_BYTES) };
 	enum err_code rc;
 	switch (kind) {
 	case SLOW_REMOVE:
@@ -217,6 +209,9 @@ enum err_code slow_start(struct slow *s, enum slow_kind kind, const struct fs *f
 	case SLOW_REWIND_END: rc = rewind_dirs_end(s, err); break;
 	default: rc = start_one(s, path, err); break;
 	}
+	if (rc == ERR_OK && s->targets.failed)
+		rc = err_set(err, ERR_LIMIT, 0, "the paths of the tablespaces exceed %d bytes",
+			DATADIR_TARGETS_BYTES);
 	if (rc != ERR_OK)
 		slow_done(s);
 	return rc;

@@ -11,7 +11,7 @@
 #include "worker/programs/files/fs.h"
 #include "worker/programs/files/tree.h"
 
-#define DATADIR_TARGETS_MAX 256 /* WAL, tablespaces and the data directory */
+#define DATADIR_TARGETS_BYTES (4 << 20) /* the paths of WAL, tablespaces and the data directory */
 
 enum slow_kind {
 	SLOW_NONE = 0,
@@ -38,8 +38,7 @@ struct slow {
 	struct buf targets; /* a letter and an absolute name, each with its zero; the data
 			       directory last */
 	size_t next;	    /* into targets */
-	unsigned target_count;
-	unsigned taken; /* SET_ASIDE: names of the current target that hold files of others */
+	unsigned taken;	    /* SET_ASIDE: names of the current target that hold files of others */
 	int64_t value;
 };
 

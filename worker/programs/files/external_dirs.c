@@ -16,7 +16,7 @@
 #include "common/core/str.h"
 #include "worker/programs/files/dir_record.h"
 
-#define RECORD_MAX    (DATADIR_TARGETS_MAX * LIMIT_PATH)
+#define RECORD_MAX    DATADIR_TARGETS_BYTES
 #define WAL_DEPTH_MAX 9 /* of the subdirectories pg_wal; the answer has one digit for it */
 #define XLP_LONG_HEADER                                                                            \
 	0x0002 /* in the second word of a segment; its system identifier is at 24                  \
@@ -71,6 +71,7 @@ static bool reaches(const char *pid, const struct stat *want)
 pid_t outside_user(const char *path)
 {
 	struct stat want;
+	fs_progress();
 	if (stat(path, &want) < 0)
 		return 0;
 	pid_t found = 0;

@@ -13,6 +13,19 @@
 
 #define LINKS_MAX 16 /* symbolic links in a row, as the kernel is strict at 40 */
 
+static void (*progress_observer)(void);
+
+void fs_observe_progress(void (*observer)(void))
+{
+	progress_observer = observer;
+}
+
+void fs_progress(void)
+{
+	if (progress_observer != NULL)
+		progress_observer();
+}
+
 enum err_code fs_path(
 	const struct fs *fs, const char *path, char out[static LIMIT_PATH], struct err *err)
 {

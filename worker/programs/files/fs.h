@@ -16,6 +16,11 @@ struct fs {
 	mode_t umask; /* that we were started with: for files outside of the data directory */
 };
 
+/* The supervisor kills a helper that is silent for seconds. So a step that is repeated for each
+ * tablespace calls fs_progress(), which calls the observer, if there is one. */
+void fs_observe_progress(void (*observer)(void));
+void fs_progress(void);
+
 /* Absolute name of a path of a request: relative ones count from the data directory. */
 MUST_USE enum err_code fs_path(
 	const struct fs *fs, const char *path, char out[static LIMIT_PATH], struct err *err);

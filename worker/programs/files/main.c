@@ -49,6 +49,11 @@ static void answer_sup(uint64_t id, enum err_code rc, const struct err *err)
 	supervised_send(&files.sup, MSG_ANSWER, id, &a, -1);
 }
 
+static void on_progress(void)
+{
+	supervised_progress(&files.sup);
+}
+
 static bool on_welcome(void *arg, const struct msg_welcome *w)
 {
 	(void)arg;
@@ -57,6 +62,7 @@ static bool on_welcome(void *arg, const struct msg_welcome *w)
 	str_copy_or_empty(
 		files.ops.fs.runtime_dir, sizeof(files.ops.fs.runtime_dir), w->runtime_dir);
 	peer_init(&files.peer, &files.loop, &files.ops, &files.rx);
+	fs_observe_progress(on_progress);
 	supervised_ready(&files.sup);
 	return true;
 }

@@ -67,6 +67,7 @@ static enum err_code visit(
 		    absolute ? "" : "/", l->target) ||
 		!str_format(l->subdir, sizeof(l->subdir), "%s%s", l->dir, subdir_name(l)))
 		return err_set(err, ERR_LIMIT, ENAMETOOLONG, "the target of %s", l->path);
+	fs_progress();
 	return fn(l, err);
 }
 
