@@ -77,9 +77,15 @@ static void detect_replication(struct explain *ex)
 			.bytes = (int64_t)(pg_sql_position(f) - f->replay_lsn));
 	if (cluster_unlocked(c) || store_failing(ex->store, now_ms))
 		return;
-	if (!f->receiver_streaming && !set->tags.nostream && !restores && !f->replay_paused &&
-		(remote ? set->standby_host[0] != '\0' : following[0] != '\0'))
+	bool idle = !f->receiver_streaming && !set->tags.nostream && !restores && !f->replay_paused;
+	if (idle && (remote ? set->standby_host[0] != '\0' : following[0] != '\0'))
 		hold_not_streaming(ex, remote ? upstream->host : following, remote);
+	/* A former primary gets no upstream until the check for divergence has succeeded. */
+	else if (idle && ex->server->failure.of_rewind_check[0] != '\0')
+		condition_holds(&ex->conditions, CONDITION_NOT_STREAMING,
+			.member = str_eq(c->leader, ex->g->welcome.name) ? set->standby_host
+									 : c->leader,
+			.reason = ex->server->failure.of_rewind_check);
 	if (lag_bytes > set->maximum_lag_on_failover && !str_eq(c->leader, ex->g->welcome.name))
 		condition_holds(&ex->conditions, CONDITION_REPLICA_LAGS, .bytes = lag_bytes,
 			.limit_bytes = set->maximum_lag_on_failover);

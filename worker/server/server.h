@@ -143,6 +143,7 @@ struct server {
 	struct {
 		enum ha_task task; /* the last task, if it failed; otherwise TASK_NONE */
 		char reason[480];
+		char of_rewind_check[480]; /* "" unless the last task was one that failed */
 	} failure;
 
 	/* task_demote.c */

@@ -7,7 +7,7 @@ import pytest
 from psycopg2.extras import PhysicalReplicationConnection
 
 from failures.broken_replica import rig, rigs  # noqa: F401
-from members.incidents import BOUND, Operator, connect, disconnect, edit_file, frozen, pid_of, reconfigure, settings, start
+from members.incidents import BOUND, Operator, connect, disconnect, edit_file, frozen, pid_of, power_off, reconfigure, settings, start
 from basics.util import wait_until
 from failures.wal_space import set_config, write_segment
 
@@ -61,6 +61,21 @@ def test_replicas_that_cannot_log_in(make):
         senders.run("pgregentctl restart it --pending")
     op.all_clear()
     c.wait_followed(n0, BOUND)
+
+
+def test_a_former_leader_that_gets_no_wal_sender(make):
+    c, _ = start(make, 2, postgresql=settings({"max_wal_senders": 5}, pg_hba=HBA))
+    n0, n1 = c.members
+    op = Operator(c, n1)
+    power_off(n0)
+    wait_until(n1.is_primary, BOUND, "n1 is promoted")
+    with contextlib.ExitStack() as clients:
+        for _ in range(5):
+            clients.callback(replication_session(n1).close)
+        n0.start()
+        op.finds("not_streaming", n0, "does not stream from n1: .*max_wal_senders", "Correct what the message names")
+    c.wait_followed(n1, BOUND)
+    op.all_clear()
 
 
 def test_a_replica_that_replays_slowly(make):

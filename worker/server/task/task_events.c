@@ -47,6 +47,8 @@ void task_record_start(struct server *srv, const struct task_order *order)
 
 void task_record_end(struct server *srv, const struct co *co)
 {
+	utf8_copy(srv->failure.of_rewind_check, sizeof(srv->failure.of_rewind_check),
+		srv->task == TASK_REWIND_CHECK && !co->result_ok ? co->result_text : "");
 	if (is_check(srv->task))
 		return;
 	event(srv->g, co->result_ok ? EVENT_OPERATION_FINISHED : EVENT_OPERATION_FAILED,
