@@ -106,3 +106,12 @@ def test_members_that_were_all_upgraded_elect_a_leader(make, member):
     assert "Successfully switched over" in op.ok("switchover", "--candidate", "n1", "--force")
     assert duplicates(n1) == 0
     op.all_clear()
+
+
+def test_locales_that_differ_only_at_their_end_are_not_compared(make):
+    c, op = start(make, 1)
+    c.leader().sql("CREATE DATABASE shop TEMPLATE template0 ENCODING utf8", 30)
+    for number, order in enumerate(("latn-digit", "digit-latn")):
+        locale = "en-u-ka-noignore-kb-false-kc-false-kf-false-kk-false-kn-false-kr-" + order
+        in_shop(c.leader(), f"CREATE COLLATION c{number} (provider = icu, locale = '{locale}'); CREATE TABLE t{number} (s text COLLATE c{number})")
+    wait_until(lambda: op.status() and c.store.get("status").count("ICU en-u") == 2, BOUND, "the leader has published both", 0.5)

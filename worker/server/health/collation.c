@@ -35,7 +35,8 @@ static const char list_tail_sql[] =
 	"SELECT refobjid FROM pg_depend WHERE refclassid = 'pg_collation'::regclass"
 	" UNION SELECT unnest(indcollation::oid[]) FROM pg_index))"
 	" SELECT concat_ws(' ', CASE provider WHEN 'i' THEN 'ICU' ELSE 'libc' END,"
-	" left(locale, 64), hashtext(rules), getdatabaseencoding()), identifier, recorded, version"
+	" left(locale, 64), hashtext(NULLIF(substr(locale, 65), '')), hashtext(rules),"
+	" getdatabaseencoding()), identifier, recorded, version"
 	" FROM used WHERE provider = 'i' OR provider = 'c' AND locale NOT IN ('C', 'POSIX')"
 	" ORDER BY place";
 static const char default_version_sql[] = "pg_database_collation_actual_version(d.oid)";
