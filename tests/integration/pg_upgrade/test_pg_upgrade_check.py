@@ -7,7 +7,7 @@ import signal
 import pytest
 
 from namespaces import mounts
-from features.pg_upgrade_rig import BOUND
+from features.pg_upgrade_rig import BOUND, programs_of
 from basics.util import give_to_pg_user, processes_with, wait_until
 
 
@@ -120,3 +120,13 @@ def test_check_warns_of_what_the_upgrade_endangers(upgrade, work, monkeypatch):
     said = u.command("--check", "--keep", "none", "--skip-trial")
     for text in ("main names this data directory, so purging", "subscription orders will be disabled", "archiving fails at 0000"):
         assert text in said, said
+
+
+def test_a_slot_may_use_a_plugin_that_the_cluster_has_allowed(upgrade, monkeypatch):
+    """With its file's suffix, test_decoding is not among the plugins that PostgreSQL allows by default."""
+    monkeypatch.setenv("PGREGENT_PG_BIN", programs_of(17))
+    parameters = {"wal_level": "logical", "output_plugin_libraries": "test_decoding.so"}
+    u = upgrade(to=18, n=1, postgresql={"keep_logical_slots": True, "parameters": parameters}).start()
+    u.c.leader().sql("SELECT pg_create_logical_replication_slot('orders', 'test_decoding.so')")
+    said = u.command("--check", status=1)
+    assert said.count(": error: ") == 1 and "logical slot orders has no consumer" in said, said

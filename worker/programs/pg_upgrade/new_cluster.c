@@ -17,11 +17,13 @@
 #define DETAIL_MAX	 500
 #define CONFIG_MAX	 65536
 
+#define PLUGINS_SETTING "output_plugin_libraries"
+
 /* The settings are those without which the schema, its slots or its subscriptions do not fit. */
 static const char describe_query[] =
 	"SELECT json_build_object('user', (SELECT rolname FROM pg_roles WHERE oid = 10),"
 	" 'encoding', pg_encoding_to_char(encoding), 'collate', datcollate, 'ctype', datctype,"
-	" 'port', current_setting('port'),"
+	" 'port', current_setting('port'), 'plugins', current_setting('" PLUGINS_SETTING "', true),"
 	" 'invalid', (SELECT string_agg(quote_ident(datname), ', ') FROM pg_database"
 	" WHERE datconnlimit = -2),"
 	" 'sessions', (SELECT sum(setting::int) FROM pg_settings WHERE name IN ('max_connections',"
@@ -105,6 +107,14 @@ static struct path lock_option(const json_t *old, int major)
 		AUTOVACUUM_SLOTS + (locks + locks / 2) / (each > 0 ? each : 1));
 }
 
+/* The file of initdb lists the settings of its minor version. */
+static bool knows_setting(const char *dir, const char *name)
+{
+	AUTO(buf) sample = BUF_INIT(LIMIT_CONFIG_FILE);
+	return files_read(path_of("%s/postgresql.conf", dir).s, &sample) &&
+	       strstr(buf_str(&sample), name) != NULL;
+}
+
 static void write_new_config(const struct job *j, const json_t *old, const char *dir)
 {
 	AUTO(buf) conf = BUF_INIT(CONFIG_MAX);
@@ -117,6 +127,8 @@ static void write_new_config(const struct job *j, const json_t *old, const char 
 	if (j->u.to >= 18)
 		cluster_add_setting(&conf, "max_active_replication_origins",
 			json_path_str(old, "settings.max_replication_slots"));
+	if (json_path_str(old, "plugins") != NULL && knows_setting(dir, PLUGINS_SETTING))
+		cluster_add_setting(&conf, PLUGINS_SETTING, json_path_str(old, "plugins"));
 	cluster_add_setting(&conf, "listen_addresses", "");
 	cluster_add_setting(&conf, "unix_socket_directories", j->sockets.s);
 	cluster_add_setting(&conf, "port", PRIVATE_PORT);
