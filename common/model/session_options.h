@@ -7,6 +7,10 @@
  * and operators. With the owner's role, they would see less than there is. */
 #define SESSION_OPTIONS "-c search_path=pg_catalog -c role=none"
 
+/* For sessions on another member, which write nothing. Their roles may not turn off a login
+ * trigger, and its commit would wait for the very standby that needs the session to start. */
+#define REMOTE_SESSION_OPTIONS SESSION_OPTIONS " -c synchronous_commit=local"
+
 /* The rows of pg_stat_activity that are not sessions of an agent or of its programs. */
 #define NOT_OF_THE_AGENT "application_name !~ '^(Patroni|pgregent)( |$)'"
 
@@ -15,7 +19,7 @@
 	" -c client_encoding=SQL_ASCII -c standard_conforming_strings=on"                          \
 	" -c exit_on_error=off -c default_transaction_read_only=off"                               \
 	" -c default_transaction_isolation=read\\ committed -c lock_timeout=0"                     \
-	" -c idle_in_transaction_session_timeout=0"
+	" -c idle_in_transaction_session_timeout=0 -c local_preload_libraries="
 
 /* What a superuser's session in a user's database needs in addition, so that the owner cannot make
  * it fail. The sessions that read the server's settings must not have these: they would hide the

@@ -28,7 +28,7 @@
 
 /* The server's probes on this connection show when this machine is lost; see lost_poolers.c. */
 #define CHECK_OPTIONS                                                                              \
-	SESSION_OPTIONS " -c tcp_keepalives_idle=" DEFAULT_AS_TEXT(                                \
+	REMOTE_SESSION_OPTIONS " -c tcp_keepalives_idle=" DEFAULT_AS_TEXT(                         \
 		KEEPALIVE_IDLE_S) " -c tcp_keepalives_interval=1 -c "                              \
 				  "tcp_keepalives_count=" DEFAULT_AS_TEXT(KEEPALIVE_COUNT)
 

@@ -215,12 +215,13 @@ static bool set_auth(const struct pgctx *p, struct pgc_params *c, const char *se
 }
 
 static bool set_common(const struct pgctx *p, struct pgc_params *c, const char *purpose,
-	const char *statement_timeout)
+	const char *statement_timeout, const char *options)
 {
-	char text[CONNINFO_VALUE_MAX + 100];
+	char text[CONNINFO_VALUE_MAX + 200];
 	const char *own = pgc_params_get(c, "options");
-	return str_format(text, sizeof(text), "%s%s-c statement_timeout=%s " SESSION_OPTIONS,
-		       own != NULL ? own : "", own != NULL ? " " : "", statement_timeout) &&
+	return str_format(text, sizeof(text), "%s%s-c statement_timeout=%s %s",
+		       own != NULL ? own : "", own != NULL ? " " : "", statement_timeout,
+		       options) &&
 	       pgc_params_set(c, "options", text) && pgc_params_set(c, "dbname", p->database) &&
 	       str_format(text, sizeof(text), "Patroni %s", purpose) &&
 	       pgc_params_set(c, "application_name", text) &&
@@ -241,7 +242,7 @@ static bool params_local(const struct pgctx *p, struct pgc *conn, const char *da
 	struct pgc_params c = { .count = 0 };
 	AUTO(buf) options = BUF_INIT(CONNINFO_VALUE_MAX * 2);
 	bool ok = set_auth(p, &c, "superuser") && set_local(p, conn, &c, p->local_host) &&
-		  set_common(p, &c, conn->purpose, statement_timeout);
+		  set_common(p, &c, conn->purpose, statement_timeout, SESSION_OPTIONS);
 	if (ok) {
 		/* With enable_sort = off or the like, each catalog query would take seconds to
 		 * compile. */
@@ -249,6 +250,8 @@ static bool params_local(const struct pgctx *p, struct pgc *conn, const char *da
 			p->major >= 11 ? " -c jit=off" : "", more);
 		/* The agent's queries would lead the list of the most frequent ones. */
 		buf_adds(&options, " -c pg_stat_statements.track=none");
+		/* A login trigger could fail, or wait for a synchronous standby. */
+		buf_adds(&options, p->major >= 17 ? " -c event_triggers=off" : "");
 		ok = !options.failed && pgc_params_set(&c, "options", buf_str(&options)) &&
 		     (encoding == NULL || pgc_params_set(&c, "client_encoding", encoding)) &&
 		     pgc_params_set(&c, "dbname", database) && pgc_configure(conn, &c);
@@ -295,7 +298,8 @@ void pgctx_params_local_repl(const struct pgctx *p, struct pgc *conn)
 {
 	struct pgc_params c = { .count = 0 };
 	bool ok = set_auth(p, &c, "replication") && set_local(p, conn, &c, p->local_repl_host) &&
-		  set_common(p, &c, conn->purpose, "0") && pgc_params_set(&c, "options", NULL) &&
+		  set_common(p, &c, conn->purpose, "0", "") &&
+		  pgc_params_set(&c, "options", NULL) &&
 		  pgc_params_set(&c, "replication", "true") && pgc_configure(conn, &c);
 	if (!ok)
 		log_error("could not build the connection parameters: out of memory");
@@ -319,8 +323,8 @@ bool pgctx_params_remote(const struct pgctx *p, struct pgc *conn, const char *se
 	conn->names = p->names;
 	bool ok = set_auth(p, &c, section) && set_host(&c, host, hostaddr) &&
 		  pgc_params_set(&c, "hostaddr", hostaddr) && pgc_params_set(&c, "port", port) &&
-		  set_common(p, &c, conn->purpose, "2000") && source_timeouts_set(p, &c) &&
-		  pgc_configure(conn, &c);
+		  set_common(p, &c, conn->purpose, "2000", REMOTE_SESSION_OPTIONS) &&
+		  source_timeouts_set(p, &c) && pgc_configure(conn, &c);
 	pgc_params_done(&c);
 	return ok;
 }

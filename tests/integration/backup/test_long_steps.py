@@ -80,3 +80,10 @@ def test_restore_waits_for_a_replica_that_still_replays(backups, work):
         os.unlink(work + "/slow-fetch")
         assert "The old data is kept" in run.finish(), run.screen()
     b.wait_rows(range(15))
+
+
+def test_a_backup_outlasts_the_timeout_of_idle_sessions(backups):
+    b = backups(n=1).start()
+    b.back_up()
+    b.c.leader().sql("ALTER DATABASE postgres SET idle_session_timeout = '300ms'")
+    assert b.ctl("backup", "now", "--type", "full") and len(b.listed()["backups"]) == 2

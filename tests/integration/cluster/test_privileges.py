@@ -67,11 +67,12 @@ def test_the_settings_of_an_owner_do_not_reach_our_sessions(work, clusters):
     member = poolers.started(c).members[0]
     member.sql("CREATE DATABASE own TEMPLATE template0 OWNER app ALLOW_CONNECTIONS false")
     settings = {"role": "app", "statement_timeout": 1, "idle_session_timeout": 1, "idle_in_transaction_session_timeout": 1, "lock_timeout": 1,
-                "default_transaction_read_only": "on", "client_encoding": "SJIS", "standard_conforming_strings": "off", "exit_on_error": "on"}
+                "default_transaction_read_only": "on", "client_encoding": "SJIS", "standard_conforming_strings": "off", "exit_on_error": "on",
+                "local_preload_libraries": "absent"}
     ask_once(member.pg, "".join("ALTER DATABASE own SET %s = '%s';" % pair for pair in settings.items()))
     member.sql("ALTER DATABASE own ALLOW_CONNECTIONS true")
     neutral = "-c role=none -c statement_timeout=0 -c idle_session_timeout=0 -c default_transaction_read_only=off -c client_encoding=UTF8"
-    with contextlib.closing(connect(member.pg, user="postgres", dbname="own", options=neutral)) as conn:
+    with contextlib.closing(connect(member.pg, user="postgres", dbname="own", options=neutral + " -c local_preload_libraries=")) as conn:
         ask(conn, "CREATE UNLOGGED TABLE public.cache ()")
 
     # The check of the databases counts that table, and the owner's role may not run that check.

@@ -12,6 +12,7 @@ import pytest
 from members.cluster import Cluster
 from members.ctl_rig import Ctl
 from failures.faults import Writers, frozen, kill, nobody_streams, thawed
+from members.incidents import power_off
 from members.logical_slots import PLUGIN, consume, in_sync, log_of, slots
 from members.sync_key import promise, wait_promise
 from basics.util import ROOT, freeze, wait_until
@@ -214,6 +215,23 @@ def test_failover_slots(make, version):
     assert "dropping replication slot fs" not in log_of(n2)
     # It stays marked as synced on the new primary, and counts there all the same.
     assert "creating logical replication slot fs" not in log_of(n1)
+
+
+@pytest.mark.parametrize("version", [v for v in VERSIONS if int(v) >= 17], indirect=True)
+def test_a_login_trigger_that_writes_does_not_stop_the_agents(make, version):
+    """The new leader has no standby until the old one is rewound, so the trigger's commits would wait for ever."""
+    c = make(n=2, synchronous_mode=True, synchronous_mode_strict=True, ttl=10, retry_timeout=3)
+    n0, n1 = c.members
+    wait_until(lambda: n1.name in promise(c)[1], 40, "n1 is synchronous")
+    n0.sql("""CREATE FUNCTION audit() RETURNS event_trigger SECURITY DEFINER LANGUAGE plpgsql AS $$ BEGIN
+        IF NOT pg_is_in_recovery() AND current_setting('application_name') <> '' THEN INSERT INTO public.probe VALUES (0, session_user); END IF;
+        END $$; CREATE EVENT TRIGGER audit ON login EXECUTE FUNCTION audit()""")
+    power_off(n0)
+    wait_until(n1.is_primary, 60, "n1 is promoted")
+    n1.sql("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_name LIKE 'Patroni%'")
+    n0.start()
+    c.wait_followed(n1, 60)
+    assert n1.sql("SELECT DISTINCT who FROM probe") == [("rewind_user",)]
 
 
 @pytest.mark.parametrize("version", VERSIONS, indirect=True)

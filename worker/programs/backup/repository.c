@@ -75,6 +75,8 @@ void repo_run_online(
 {
 	const struct job *j = r->j;
 	sql_export(json_object_get(j->request, "local"));
+	/* pgBackRest's session is idle for as long as it copies files. */
+	sql_export_options(data_major(j->data.s), "");
 	const char *const first[] = { command, "--pg1-port", request_text(j, "local.port"),
 		"--pg1-database", request_text(j, "local.dbname") };
 	AUTO_FREE const char **args = process_arguments(

@@ -3,7 +3,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "common/model/session_options.h"
 #include "worker/programs/pg_upgrade/upgrade.h"
 
 #define COMMIT_MS 3000
@@ -102,11 +101,7 @@ void step_analyze(struct job *j)
 		fail("could not find the programs of PostgreSQL %d", (int)j->u.to);
 	sql_export(json_object_get(j->request, "local"));
 	/* ANALYZE may take as long as its tables need, but does not wait for a lock for ever. */
-	struct path options =
-		path_of(SESSION_OPTIONS "%s -c statement_timeout=0 -c lock_timeout=30s",
-			user_database_options((int)j->u.to));
-	if (setenv("PGOPTIONS", options.s, 1) < 0)
-		fail("could not set PGOPTIONS: %m");
+	sql_export_options((int)j->u.to, " -c lock_timeout=30s");
 	/* A restart or crash of the server ends this connection too, unlike an error of ANALYZE. */
 	PGconn *idle = sql_try_connect(json_object_get(j->request, "local"), NULL);
 	if (!process_run(j, j->new_bin.s, argv, &output))

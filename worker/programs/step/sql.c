@@ -97,6 +97,14 @@ void sql_export(const json_t *words)
 	PQconninfoFree(options);
 }
 
+void sql_export_options(int major, const char *more)
+{
+	struct path options = path_of(
+		SESSION_OPTIONS " -c statement_timeout=0%s%s", user_database_options(major), more);
+	if (setenv("PGOPTIONS", options.s, 1) < 0)
+		fail("could not set PGOPTIONS: %m");
+}
+
 PGconn *sql_leader(const struct job *j, struct buf *why)
 {
 	size_t index;

@@ -73,6 +73,8 @@ json_t *sql_databases_of(const json_t *words);
 json_t *sql_databases(const struct job *j); /* of the local server */
 /* Exports connection parameters as environment variables, such as PGHOST, for child programs. */
 void sql_export(const json_t *words);
+/* Exports PGOPTIONS, so that no setting of a database or a role ends a child's session. */
+void sql_export_options(int major, const char *more);
 /* Connects to the leader as a user who may read its files. Returns NULL and sets `why` on
  * failure. */
 PGconn *sql_leader(const struct job *j, struct buf *why);

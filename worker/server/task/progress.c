@@ -203,7 +203,8 @@ static void ask_source_size(struct server *srv, int64_t now_ms)
 	struct err err = ERR_INIT;
 	char options[128];
 	pgctx_one_host(&source, 0);
-	snprintf(options, sizeof(options), "-c statement_timeout=%d " SESSION_OPTIONS, TOTAL_MS);
+	snprintf(options, sizeof(options), "-c statement_timeout=%d " REMOTE_SESSION_OPTIONS,
+		TOTAL_MS);
 	if (source.kind == TARGET_NONE ||
 		!pgctx_params_remote(&srv->pg, &p->source, p->as_superuser ? "superuser" : "rewind",
 			"", source.host, source.port) ||

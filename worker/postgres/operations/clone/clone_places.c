@@ -78,7 +78,7 @@ static void ask_source(struct seq_places *s)
 	}
 	passfile_give(s->p, "rewind", &cmd);
 	host_cmd_env(&cmd, "PGCONNECT_TIMEOUT", "5");
-	host_cmd_env(&cmd, "PGOPTIONS", SESSION_OPTIONS);
+	host_cmd_env(&cmd, "PGOPTIONS", REMOTE_SESSION_OPTIONS);
 	host_cmd_env(&cmd, "PGCLIENTENCODING", "SQL_ASCII");
 	if (ok)
 		co_job(&s->co, "tablespaces", &cmd, JOB_KEEP_STDOUT | JOB_DIES_WITH_US, ASK_MS,

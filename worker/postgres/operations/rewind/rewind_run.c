@@ -77,7 +77,7 @@ static void run_rewind(struct seq_rewind_run *s)
 	host_cmd_take(&cmd, &argv);
 	passfile_give(p, "rewind", &cmd);
 	host_cmd_env(&cmd, "LC_ALL", "C");
-	host_cmd_env(&cmd, "PGOPTIONS", "-c statement_timeout=0 " SESSION_OPTIONS);
+	host_cmd_env(&cmd, "PGOPTIONS", "-c statement_timeout=0 " REMOTE_SESSION_OPTIONS);
 	log_info("running pg_rewind from %s%s",
 		s->leader.kind == TARGET_REMOTE ? s->leader.host : s->leader.name,
 		s->restore[0] != '\0' ? " with restore_command" : "");
