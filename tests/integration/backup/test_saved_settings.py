@@ -10,7 +10,7 @@ import pytest
 from features.backup_rig import BOUND
 from members.incidents import power_off, settings
 from features.s3_server import SECRETS, S3Server
-from basics.util import Process, free_port, give_to_pg_user, program, wait_until
+from basics.util import Process, free_port, give_to_pg_user, pg_bin, program, wait_until
 
 
 def query(**words) -> list:
@@ -57,7 +57,7 @@ def test_settings_come_back_from_s3(s3, backups, work):
 
     port, file = free_port(), work + "/original.yml"
     init = [program("pgregent"), "init", "--dir", work + "/new", "--cluster", "it", "--address", "127.0.0.1", "--port", str(port),
-            "--rest-port", str(free_port()), "--raft-port", str(free_port()), "--from-backup", file]
+            "--rest-port", str(free_port()), "--raft-port", str(free_port()), "--bin-dir", os.path.dirname(pg_bin("postgres")), "--from-backup", file]
     for keys, cause in (({"secret_key": "wrong-secret-9"}, "403"), ({}, "the later stanza it-20310101-000000")):
         with open(file, "w") as f:
             json.dump({"backup": {**section, "s3": {**s3.settings(), **keys}}}, f)

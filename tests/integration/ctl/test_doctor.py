@@ -319,8 +319,8 @@ def test_the_report_has_everything_but_the_secrets(cluster, work):
 
 def test_round_trips(cluster):
     everyone = {m.name for m in cluster.members}
-    trips = healthy(cluster)["round_trips_us"]
-    assert {name: set(row) for name, row in trips.items()} == {name: everyone - {name} for name in everyone}
+    pairs = {name: everyone - {name} for name in everyone}
+    trips = wait_for(cluster, lambda doc: {name: set(row) for name, row in doc["round_trips_us"].items()} == pairs)["round_trips_us"]
     assert all(time_us > 0 for row in trips.values() for time_us in row.values())
     assert b" ms to n1" in on_node(cluster, cluster.members[0], "doctor").stdout.split(b"Round trips:")[1]
 

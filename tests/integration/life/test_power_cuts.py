@@ -38,8 +38,10 @@ def new_host(work):
 def wrap(host, name, script):
     """Until the machine loses power, the script runs in place of the program, which it calls as $program."""
     program = os.path.realpath(pg_bin(name))
-    host.write("/etc/wrapper", f'#!/bin/sh\nprogram=/run/real/bin/{name}\n[ "$1" = --version ] && exec $program "$@"\n{script}\n')
-    host.ok("sh", "-ec", f"chmod 755 /etc/wrapper; mount -m --bind {os.path.dirname(program)}/.. /run/real; mount --bind /etc/wrapper {program}")
+    # An unpacked PostgreSQL finds usr/share relative to its programs.
+    usr, below = program.rsplit("/lib/", 1)
+    host.write("/etc/wrapper", f'#!/bin/sh\nprogram=/run/real/lib/{below}\n[ "$1" = --version ] && exec $program "$@"\n{script}\n')
+    host.ok("sh", "-ec", f"chmod 755 /etc/wrapper; mount -m --bind {usr} /run/real; mount --bind /etc/wrapper {program}")
 
 
 def cut_when_the_wrapper_waits(host):
