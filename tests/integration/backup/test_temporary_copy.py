@@ -13,6 +13,7 @@ from features.backup_rig import BOUND, aside, fetched, newer_pgbackrest, kill_no
 from features.pg_upgrade_rig import Upgrade
 from members.incidents import Operator, connect, frozen, settings, stop
 from namespaces.mounts import SmallDisk
+from basics.servers import use_installed
 from basics.util import alive, as_pg_user, give_to_pg_user, program, wait_until
 
 
@@ -151,6 +152,7 @@ def test_one_database(backups, newest):
 
 
 def test_the_copy_touches_nothing_of_the_cluster(backups, work):
+    use_installed()
     b = backups(n=1, postgresql=settings(
         {"shared_preload_libraries": "pg_cron", "wal_level": "logical", "max_prepared_transactions": 5, "cron.use_background_workers": "on"}))
     n0, = b.start().c.members

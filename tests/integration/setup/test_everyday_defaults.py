@@ -7,6 +7,7 @@ import subprocess
 
 import pytest
 
+from basics.servers import use_installed
 from basics.util import pg_bin, wait_until
 from features.one_address import install_authorities
 from namespaces.machines import PASSWORD, STATE, connect, create_application, machines_on_bridge, three_commands, wait_cluster, wait_ok
@@ -104,6 +105,7 @@ def test_a_machine_without_contrib_or_lang(work):
 
 
 def test_pg_cron_and_a_cdc_tool_through_a_failover(work):
+    use_installed()
     with machines_on_bridge(work, 3) as machines:
         first = three_commands(machines)
         first.ok("pgregentctl", "edit-config", "--force", "-s", "ttl=20", "-s", "retry_timeout=8")

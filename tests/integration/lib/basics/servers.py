@@ -44,7 +44,12 @@ def major() -> int:
     return int(re.search(r"\d+", subprocess.check_output([pg_bin("postgres"), "--version"], text=True, timeout=60))[0])
 
 
+def use_installed() -> None:
+    """Only the installed PostgreSQL has extensions such as pg_cron. conftest.py restores the choice after each test."""
+    os.environ["PGREGENT_PG_BIN"] = f"/usr/lib/postgresql/{INSTALLED_MAJOR}/bin"
+
+
 def begin_below(target: int) -> None:
-    """For a test that needs an older PostgreSQL than the newest. conftest.py restores the choice after each test."""
+    """For a test that needs an older PostgreSQL than the newest."""
     if major() >= target:
-        os.environ["PGREGENT_PG_BIN"] = f"/usr/lib/postgresql/{INSTALLED_MAJOR}/bin"
+        use_installed()
