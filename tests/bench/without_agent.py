@@ -49,7 +49,7 @@ def used_ms(machines: list[Machine]) -> collections.Counter[str]:
 
 
 def set_maintenance_mode(machines: list[Machine], leader: Machine, on: bool) -> None:
-    """The option --wait would give up after one HA cycle."""
+    """The command is repeated, because etcd may just have been started."""
     def is_set() -> bool:
         leader.run("pgregentctl", "pause" if on else "resume")
         keys = etcdctl(leader, "get", "--prefix", "/service/main/members/").get("kvs", [])

@@ -13,8 +13,11 @@ from features.one_address import install_authorities
 from namespaces.machines import PASSWORD, STATE, connect, create_application, machines_on_bridge, three_commands, wait_cluster, wait_ok
 
 pytestmark = pytest.mark.root
-LIBRARIES = os.path.normpath(os.path.dirname(pg_bin("postgres")) + "/../lib")
 DEFAULTS = {"no_query_statistics", "log_without_client", "logical_slots_dropped", "cron_cannot_log_in"}
+
+
+def libraries():
+    return os.path.normpath(os.path.dirname(pg_bin("postgres")) + "/../lib")
 
 
 def refusal(m, *words):
@@ -26,7 +29,7 @@ def refusal(m, *words):
 def hide_library(m, name):
     """Until the directory is unmounted."""
     m.ok("sh", "-ec", f"mount -m -t tmpfs hidden /run/hidden; mkdir /run/hidden/upper /run/hidden/work; mount -t overlay -o "
-         f"lowerdir={LIBRARIES},upperdir=/run/hidden/upper,workdir=/run/hidden/work overlay {LIBRARIES}; rm {LIBRARIES}/{name}.so")
+         f"lowerdir={libraries()},upperdir=/run/hidden/upper,workdir=/run/hidden/work overlay {libraries()}; rm {libraries()}/{name}.so")
 
 
 def findings(m):
@@ -43,6 +46,7 @@ def follow(m, advice):
 
 
 def test_locale_statistics_and_log(work):
+    use_installed()
     os.mkdir(work + "/locales")
     for name, charset in [("de_DE.utf8", "UTF-8"), ("de_DE", "ISO-8859-1")]:
         subprocess.run(["localedef", "-i", "de_DE", "-f", charset, f"{work}/locales/{name}"], check=True)
@@ -65,7 +69,7 @@ def test_locale_statistics_and_log(work):
         second.ok("mount", "--bind", work + "/locales", "/usr/lib/locale")
         hide_library(second, "pg_stat_statements")
         assert "pg_stat_statements in shared_preload_libraries" in refusal(second, "join", token)
-        second.ok("umount", LIBRARIES)
+        second.ok("umount", libraries())
         second.join(token)
         wait_cluster(machines)
 
