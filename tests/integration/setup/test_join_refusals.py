@@ -18,7 +18,7 @@ pytestmark = pytest.mark.root
 @pytest.fixture(scope="module")
 def site(work_base):
     """A cluster of one node, an empty machine, and a machine that is set up for another cluster."""
-    base = work_base + "/refusals"
+    base = f"{work_base}/refusals{os.getpid()}"
     with machines_on_bridge(base, 3) as (first, empty, foreign):
         first.token = first.init_cluster()
         foreign.token = token_in(foreign.ok("pgregent", "init", "--no-start"))

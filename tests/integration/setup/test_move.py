@@ -50,6 +50,9 @@ def test_the_leader_loses_its_address(machines):
                lambda: first.run("pgregentctl", "status").stdout, every=1)
     wait_until(lambda: insert([second, third], 1), 60, "a failover", every=0.5)
     assert "the agent of this node runs" in refusal(first)
+    # A reboot in the middle of pg_rewind would need a new base backup.
+    streams = "SELECT 1 FROM pg_stat_replication WHERE application_name = 'node1' AND state = 'streaming'"
+    wait_until(lambda: second.sql(streams) or third.sql(streams), 90, "node1 follows the new leader", every=0.5)
 
     boot_at(first, "10.78.0.11")
     assert "pgregent move" in first.run("pgregentctl", "status").stderr

@@ -197,7 +197,8 @@ def test_a_cut_heals_and_the_last_promotion_is_given_up(work, backups):
         wait_condition(second, "two_primary_sites")
         wait_rows([first], "1,2")
         if backups:
-            assert "may have no primary" in first.run("pgregentctl", "restore", "--to", "latest", "--force").stderr
+            refused = first.run("pgregentctl", "restore", "--to", "latest", "--force")
+            assert refused.returncode == 1 and "may have no primary" in refused.stdout, refused
 
         assert re.search(DISCARDS, second.ok("pgregentctl", "demote-cluster", "--force", "--discard-commits"))
         commit([first], 4)

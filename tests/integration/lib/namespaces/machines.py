@@ -111,7 +111,11 @@ class Machine:
 
     def init_cluster(self, *options):
         self.start("pgregent", "init", *options)
-        return token_in(self.printed())
+        token = token_in(self.printed())
+        if "--vip" in options and "--pooler" in options:
+            # The address goes to the first pooler that serves, and stays there. The tests expect it on this machine.
+            wait_until(lambda: "process up: PgBouncer" in self.logged(), 180, self.logged, every=0.2)
+        return token
 
     def join(self, token, *options):
         self.start("pgregent", "join", token, *options)
