@@ -44,6 +44,9 @@ def add_node(site):
     assert not site.play("cluster.yml", "--limit", "node4", fails_with="No host of this run is a node")
     site.play("cluster.yml", "--limit", "node2,node4", "-vvv", fails_with="the data directory /etc is not empty")
     own["pgregent_node_options"] = SMALL
+    site.hosts["node2"]["pgregent_name"] = "of_another_cluster"
+    assert not site.play("cluster.yml", "--limit", "node1,node2,node4", fails_with="The cluster of this host has the nodes")
+    del site.hosts["node2"]["pgregent_name"]
     assert "node4" in site.play("cluster.yml", "--limit", "node2,node4")
     assert site.machines["node4"].ok("runuser", "-u", "postgres", "--", "psql", "-Atc", "TABLE t") == "7\n"
     assert all(token["expired"] for token in json.loads(site.machines["node1"].ok("pgregent", "token", "list", "--format", "json")))

@@ -1,3 +1,8 @@
+# A new host gets the data and the secrets of the first node's cluster, so that must be the only cluster of this run.
+- name: Compare the clusters of the present nodes
+  ansible.builtin.import_tasks: one_cluster.yml
+  when: not ansible_check_mode and pgregent_host.member
+
 - name: Create a token
   ansible.builtin.command: pgregent token --expires 15min --format json
   delegate_to: "{{ pgregent_members[0] }}"
