@@ -1,6 +1,7 @@
 """Incidents of replicas, each answered by `pgregentctl why` and cured as its hint says."""
 import contextlib
 import os
+import signal
 
 import psycopg2
 import pytest
@@ -76,6 +77,16 @@ def test_a_former_leader_that_gets_no_wal_sender(make):
         op.finds("not_streaming", n0, "does not stream from n1: .*max_wal_senders", "Correct what the message names")
     c.wait_followed(n1, BOUND)
     op.all_clear()
+
+
+def test_a_new_worker_of_the_leader_keeps_the_slot_of_an_absent_member(make):
+    c, op = start(make, 2)
+    n0, n1 = c.members
+    wait_until(lambda: "n1" in c.store.json("status").get("retain_slots", []), BOUND, "/status has the slot")
+    power_off(n1)
+    os.kill(n0.helper("worker"), signal.SIGKILL)
+    op.finds("member_missing", None, "member n1 has left", "Start the agent")
+    assert n0.sql("SELECT slot_name FROM pg_replication_slots") == [("n1",)]
 
 
 def test_a_replica_that_replays_slowly(make):

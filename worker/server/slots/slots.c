@@ -60,6 +60,7 @@ struct slots_work {
 	struct retained_slot *retained; /* see by_name.h */
 	unsigned retained_count;
 	uint32_t retain_epoch; /* lease epoch in which retain_slots was last read from /status */
+	bool retain_read; /* A worker that has taken over the leader key can still be in epoch 0. */
 	/* Slot LSNs received in failsafe mode while the DCS is unreachable. The leader's failsafe
 	 * request carries the LSNs of all its slots. A replica's response carries that replica's
 	 * LSN. */
@@ -531,7 +532,8 @@ json_t *slots_retain(struct server *srv)
 		return NULL;
 	/* retain_slots in /status names the slots to keep until their member has been absent for
 	 * member_slots_ttl. It stores no times, so a new leader restarts each slot's timer. */
-	bool fresh = k->retain_epoch != srv->store->keeper.epoch;
+	bool fresh = !k->retain_read || k->retain_epoch != srv->store->keeper.epoch;
+	k->retain_read = true;
 	k->retain_epoch = srv->store->keeper.epoch;
 	for (unsigned i = 0; fresh && i < srv->store->c->retain_count; i++)
 		retain(k, srv->store->c->retain_slots[i], now_ms);
