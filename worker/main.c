@@ -57,6 +57,7 @@ static bool primary_serves(const struct server *srv)
 static void assess_and_notify(struct worker *w)
 {
 	json_auto_t *status = verdict_follow(&w->explain);
+	notify_read_own_key(&w->notify);
 	if (w->requests.upgrade_id != 0)
 		notify_interrupt(&w->notify);
 	else if (status != NULL && !w->shutdown_asked)

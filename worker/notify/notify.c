@@ -219,6 +219,16 @@ json_t *notify_describe(const struct notify *n, bool with_peers)
 		told_encode(&n->notices.told), "peers", fits ? peers : NULL);
 }
 
+void notify_read_own_key(struct notify *n)
+{
+	if (n->section == NULL || n->own_key_read || !n->store->fresh)
+		return;
+	n->own_key_read = true;
+	const struct member *me = cluster_member_peek(n->store->c, n->g->welcome.name);
+	json_auto_t *key = me != NULL ? json_read_str(me->json) : NULL;
+	told_adopt(&n->notices.told, json_object_get(key, "notify"));
+}
+
 void notify_restore(struct notify *n, const json_t *described)
 {
 	const char *name;

@@ -40,6 +40,7 @@ struct notify {
 
 	json_t *section; /* of the configuration; owned; NULL = notifications are off */
 	struct notices notices;
+	bool own_key_read;
 	json_t *published; /* what was told, as the member key has it; owned */
 
 	/* The notification that has not been delivered yet, and what it will have told. Owned. */
@@ -73,6 +74,9 @@ const char *notify_failure(const struct notify *n);
 /* For the member's report and for events.json; null if notifications are off. */
 json_t *notify_describe(const struct notify *n, bool with_peers);
 void notify_restore(struct notify *n, const json_t *described);
+/* A worker that was killed may have published what it had not saved yet. The next one must read
+ * that before it replaces the member key. */
+void notify_read_own_key(struct notify *n);
 
 /* sender.c. Also takes over what the other members have told, and what they report. */
 enum sender_role sender_elect(struct notify *n, json_t *status, int64_t now_ms);

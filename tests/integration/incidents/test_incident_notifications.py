@@ -41,6 +41,8 @@ def test_a_switchover_and_a_failover_are_told_once(make):
         assert metric(n1, "pgregent_last_switchover_timestamp_seconds") > 0 == metric(n1, "pgregent_last_failover_timestamp_seconds")
         c.wait_followed(n1, BOUND)
         wait_until(lambda: metric(n1, "pgregent_status_level") == 0, BOUND, "the level is ok")
+        # power_off() deletes the member key, which n0 could otherwise read for a whole ttl.
+        wait_until(lambda: c.store.json("members/n0")["notify"]["leader"]["name"] == "n1", BOUND, "n0 knows what n1 has told")
         power_off(n1)
 
         def leader_changes():
