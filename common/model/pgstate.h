@@ -163,6 +163,8 @@ struct pg_sql {
 			max_worker_processes, max_wal_senders;
 	} limits;
 	bool receiver_streaming;
+	/* It has just started, and has got no message. So the upstream may still refuse it. */
+	bool receiver_untried;
 	char receiver_conninfo[LIMIT_CONNINFO];
 	char receiver_slot[LIMIT_SLOT_NAME];
 	bool has_restore_command;
@@ -222,4 +224,10 @@ static inline bool pg_files_last_ran_as_primary(const struct pg_files *f)
 static inline uint32_t pg_control_timeline(const struct pg_control *c)
 {
 	return c->min_recovery_tli > c->checkpoint_tli ? c->min_recovery_tli : c->checkpoint_tli;
+}
+
+/* A receiver that is refused again and again shows as streaming for a moment each time. */
+static inline bool pg_sql_gets_wal(const struct pg_sql *f)
+{
+	return f->receiver_streaming && !f->receiver_untried;
 }

@@ -77,7 +77,7 @@ static void detect_replication(struct explain *ex)
 			.bytes = (int64_t)(pg_sql_position(f) - f->replay_lsn));
 	if (cluster_unlocked(c) || store_failing(ex->store, now_ms))
 		return;
-	bool idle = !f->receiver_streaming && !set->tags.nostream && !restores && !f->replay_paused;
+	bool idle = !pg_sql_gets_wal(f) && !set->tags.nostream && !restores && !f->replay_paused;
 	if (idle && (remote ? set->standby_host[0] != '\0' : following[0] != '\0'))
 		hold_not_streaming(ex, remote ? upstream->host : following, remote);
 	/* A former primary gets no upstream until the check for divergence has succeeded. */

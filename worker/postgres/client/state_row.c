@@ -117,7 +117,10 @@ void probe_sql(struct buf *out, int32_t major, bool want_slots, const char *slot
 		" pg_catalog.current_setting('max_worker_processes'),"
 		" pg_catalog.current_setting('max_wal_senders'),"
 		" (extract(epoch FROM pg_catalog.pg_postmaster_start_time()) * 1000000)::bigint,"
-		" w.status, w.received_tli, w.slot_name, w.conninfo,"
+		" CASE WHEN w.status = 'streaming' AND w.last_msg_send_time = "
+		"w.last_msg_receipt_time"
+		" AND w.last_msg_receipt_time > pg_catalog.now() - interval '2 s' THEN 'untried'"
+		" ELSE w.status END, w.received_tli, w.slot_name, w.conninfo,"
 		" pg_catalog.pg_wal_lsn_diff(w.latest_end_lsn, '0/0')::bigint,");
 	buf_adds(out, major >= 13 ? " pg_catalog.pg_wal_lsn_diff(w.written_lsn, '0/0')::bigint,"
 				  : " NULL::bigint,");
@@ -310,7 +313,8 @@ enum err_code probe_take_row(const PGresult *res, struct pg_sql *f, struct err *
 	f->timeline = (int64_t)col_u64(res, COL_TIMELINE);
 	char status[32];
 	col_text(res, COL_RCV_STATUS, status, sizeof(status));
-	f->receiver_streaming = strcmp(status, "streaming") == 0;
+	f->receiver_untried = strcmp(status, "untried") == 0;
+	f->receiver_streaming = f->receiver_untried || strcmp(status, "streaming") == 0;
 	int64_t received = (int64_t)col_u64(res, COL_RCV_TLI);
 	if (f->in_recovery && f->latest_end_lsn != 0 && received > f->timeline)
 		f->timeline = received;

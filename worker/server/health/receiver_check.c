@@ -82,7 +82,7 @@ static bool ask_for_wal(struct receiver_check *rc)
 {
 	const struct pg_sql *f = &rc->srv->probe.facts;
 	char sql[LIMIT_SLOT_NAME + 128], from[20];
-	if (!f->valid || f->receiver_streaming || rc->in_run.library_fails ||
+	if (!f->valid || pg_sql_gets_wal(f) || rc->in_run.library_fails ||
 		clock_boot_ms() - rc->in_run.reached_since_ms < AGAIN_MS || rc->identify.lsn == 0)
 		return false;
 	uint64_t lsn =
@@ -193,7 +193,7 @@ void receiver_check_follow(struct server *srv, void (*changed)(void *arg), void 
 	int64_t now_ms = clock_boot_ms();
 	rc->changed = changed;
 	rc->arg = arg;
-	if (!should_stream(srv) || f->receiver_streaming ||
+	if (!should_stream(srv) || pg_sql_gets_wal(f) ||
 		rc->generation != srv->host.pg.generation ||
 		!is_same_upstream(&rc->upstream, &srv->pg.target)) {
 		rc->last = (struct findings){ 0 };
