@@ -10,7 +10,7 @@ from members.incidents import BOUND, FastMember, disconnect, edit_file, start
 from basics.util import ROOT, pg_bin, wait_until
 
 OLD = os.path.join(ROOT, "build/debs/pg15.8")
-NEW_BIN = os.path.dirname(pg_bin("postgres"))
+NEW_BIN = f"/usr/lib/postgresql/{servers.INSTALLED_MAJOR}/bin"
 
 
 class Updated(FastMember):
@@ -30,7 +30,7 @@ class Updated(FastMember):
 
 
 def test_a_replica_that_cannot_load_the_installed_wal_receiver_is_restarted(make):
-    servers.begin_below(16)
+    servers.use_installed()
     major, minor = subprocess.check_output([pg_bin("postgres"), "--version"], text=True).split()[2].split(".")
     if os.path.exists(OLD + ".unavailable") or major != "15" or int(minor) < 20:
         pytest.skip("a minor update under a running replica IS NOT TESTED: it needs PostgreSQL 15.8 from conda-forge, and 15.20 or later")

@@ -198,4 +198,6 @@ def test_writes_are_unknown_while_the_state_cannot_be_read(cluster):
     op = Operator(c, n0)
     op.wait(lambda found: re.search(r"^Writes: +yes", op.last, re.M), "a healthy primary")
     n0.sql("ALTER FUNCTION pg_catalog.pg_last_xact_replay_timestamp RENAME TO gone")
+    # A statement that is already prepared would still work.
+    n0.sql("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_name LIKE 'Patroni%'")
     op.reads("state unreadable", r"^Writes: +unknown: .*the query for the server's state has failed")

@@ -12,6 +12,7 @@ from features.commit_module import finds_module
 from features.protected_cluster import REFUSAL, ask, crash, cut_off, finish_login, own, protected, refusal, run_aside, settle, slow_login, waiting
 from members.cluster import Cluster
 from members.incidents import BOUND, connect, edit_file, frozen, pid_of, power_off, reconfigure, settings, start, stop
+from members.sync_key import wait_promise
 
 
 def test_an_interrupted_commit_waits_and_the_interruption_follows_it(make):
@@ -189,7 +190,7 @@ def test_a_promoted_standby_admits_no_writer_before_its_commits_wait(make):
     c, _ = protected(make, 3)
     n0, n1, n2 = c.members
     reconfigure(n2, "tags: {}", "tags: {nofailover: true}")
-    wait_until(lambda: c.store.json("members/n2").get("tags"), BOUND, "n2 has its tag")
+    wait_promise(c, ["n1"], bound=BOUND)
     with frozen(pid_of(n1, "checkpointer")):
         power_off(n0)
         wait_until(lambda: ask(n1, "SELECT NOT pg_is_in_recovery()"), BOUND, "n1 is promoted")
