@@ -101,7 +101,7 @@ repository_upgrade() { # suite
 }
 
 repository_test() {
-	local suite
+	local suite edited
 	need "the tools cannot be installed" tests/deps-install.sh binutils git gnupg python3
 	export GNUPGHOME=$dir/gnupg
 	mkdir -m 700 "$GNUPGHOME"
@@ -111,6 +111,9 @@ repository_test() {
 	check "an ambiguous key is not refused" fails_with 'matches 2' release KEY=pgregent.invalid
 	check "an unknown suite is not refused" fails_with 'SUITES=12: bookworm' release SUITES=12
 	check "an unknown architecture is not refused" fails_with 'ARCHITECTURES=x86_64: amd64' release ARCHITECTURES=x86_64
+	edited=$(mktemp conf/ansible/inventory.XXXXXX)
+	check "a file that is not committed is not refused" fails_with "$edited" release
+	rm "$edited"
 	need "make release fails" release
 	check "the checksums are wrong or incomplete" checksums_hold
 	for suite in $SUITES; do

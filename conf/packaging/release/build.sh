@@ -38,6 +38,14 @@ build_packages() { # suite, architecture, directory for the result
 		mv "$root/src/build/out" "$3" && rm -rf "$root/src"
 }
 
+# Everybody can read the packages, and an edited example, such as the inventory, may have passwords.
+check_source() {
+	local changed
+	[ -e .git ] || return 0
+	changed=$(cd $work/source && git --no-optional-locks -C "$OLDPWD" status --short --untracked-files=all -- *)
+	[ -z "$changed" ] || refuse "these changes would be published, but are not committed. Commit them, or move them away:"$'\n'"$changed"
+}
+
 check_arguments
 mkdir -p $work
 exec 9>$work/lock
@@ -45,6 +53,7 @@ flock -n 9 || refuse "another run uses $work"
 # All builds get the same copy, even if the tree is edited meanwhile.
 rm -rf $work/source
 conf/packaging/source-tree.sh $work/source
+check_source
 when=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct 2>/dev/null || date +%s)}
 inputs="$version ${DEB_BUILD_OPTIONS:-} $(tar -C $work/source --sort=name --mtime=@0 -c . | sha256sum)"
 
