@@ -207,9 +207,13 @@ bool upkeep_ssn_on_its_way(const struct server *srv)
 {
 	const struct upkeep *u = srv->upkeep;
 	const struct pg_sql *f = &srv->probe.facts;
-	return srv->pg.ssn_managed && f->valid &&
-	       strcmp(f->synchronous_standby_names, srv->pg.ssn) != 0 &&
-	       (co_busy(&u->reload.co) || u->reload_again || f->asked_at_ms < u->reload_ended_ms);
+	bool differs =
+		srv->pg.ssn_managed && strcmp(f->synchronous_standby_names, srv->pg.ssn) != 0;
+	/* The previous worker may have written a value that only this worker's first reload
+	 * applies. */
+	bool inherited = !srv->pg.files_in_force || u->reload.first;
+	return f->valid && (differs || inherited) &&
+	       (upkeep_reloading(srv) || f->asked_at_ms < u->reload_ended_ms);
 }
 
 static void on_mark_written(struct host *h, const struct host_reply *r, void *arg)

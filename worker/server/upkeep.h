@@ -19,8 +19,8 @@ void upkeep_role(struct server *srv);
 void upkeep_follow(struct server *srv, const struct ha_follow *to);
 void upkeep_set_ssn(struct server *srv, const struct ha_ssn *ssn, const char (*names)[LIMIT_NAME],
 	unsigned count);
-/* Whether the value from the last upkeep_set_ssn() may take effect at any moment. If so, do not
- * rely on the synchronous_standby_names that PostgreSQL last reported. */
+/* Whether the value from the last upkeep_set_ssn(), or from the previous worker, may take effect at
+ * any moment. If so, do not rely on the synchronous_standby_names that PostgreSQL last reported. */
 bool upkeep_ssn_on_its_way(const struct server *srv);
 void upkeep_set_aside(struct server *srv); /* renames the data directory to DIR.failed */
 bool upkeep_setting_aside(const struct server *srv);

@@ -1,8 +1,10 @@
 """Synchronous and quorum commit on real PostgreSQL: whoever is promoted has every acknowledged commit."""
 import contextlib
+import json
 import os
 import re
 import signal
+from pathlib import Path
 
 import psycopg2
 import pytest
@@ -283,6 +285,39 @@ def test_nosync_and_frozen_standby(make):
         finally:
             os.kill(pids[0][0], signal.SIGCONT)
     assert c.leader() is n0 and probe.missing_on(n0) == []
+
+
+def test_a_new_worker_applies_a_written_list_before_it_names_a_standby(make):
+    """The worker dies in a change of the synchronous standby, after it has written postgresql.conf and before the reload (S7)."""
+    c = make(synchronous_mode=True)
+    n0, old = c.leader(), wait_one(c)
+    c.wait_followed(n0)
+    new = next(m.name for m in c.others(n0) if m.name != old)
+    freeze(worker := n0.helper("worker"))
+    c.store.put("sync", json.dumps({"leader": n0.name, "quorum": 0, "sync_standby": None}))
+    conf = Path(n0.dir, "data/postgresql.conf")
+    conf.write_text(conf.read_text().replace(f"synchronous_standby_names = '{old}'", f"synchronous_standby_names = '{new}'"))
+    at = len(n0.proc.text())
+    os.kill(worker, signal.SIGKILL)
+    wait_until(lambda: promise(c)[1] == [new], 30, "/sync names " + new)
+    assert "status assigned to " + old not in n0.proc.text()[at:]
+
+
+@pytest.mark.parametrize("dcs_answers", [True, False])
+def test_a_standby_keeps_streaming_when_its_worker_restarts(make, dcs_answers):
+    c = make(synchronous_mode=True, failsafe_mode=True)
+    name = wait_one(c)
+    standby = next(m for m in c.members if m.name == name)
+    receiver, loaded = standby.sql("SELECT pid FROM pg_stat_wal_receiver"), standby.sql("SELECT pg_conf_load_time()")
+    at = len(standby.proc.text())
+    with contextlib.ExitStack() as stack:
+        if not dcs_answers:
+            freeze(c.store.proc.pid)
+            stack.callback(os.kill, c.store.proc.pid, signal.SIGCONT)
+        os.kill(standby.helper("worker"), signal.SIGKILL)
+        wait_until(lambda: standby.sql("SELECT pg_conf_load_time()") != loaded, 30, "the new worker reloads")
+        assert 'parameter "primary_conninfo"' not in standby.proc.text()[at:]
+        assert standby.sql("SELECT pid FROM pg_stat_wal_receiver") == receiver
 
 
 def test_a_new_worker_keeps_what_commits_wait_for(make):

@@ -62,7 +62,7 @@ static void render(enum pg_role role, const struct pg_target *target)
 	struct err err = ERR_INIT;
 	render_texts_done(&t);
 	t = (struct render_texts)RENDER_TEXTS_INIT;
-	if (render_all(&p, role, target, NULL, &t, &err) != ERR_OK)
+	if (render_all(&p, role, target, NULL, NULL, &t, &err) != ERR_OK)
 		fail_msg("%s", err.text);
 }
 
@@ -169,7 +169,7 @@ static void has_limit(enum pg_role role, const struct pg_control *control, const
 	struct err err = ERR_INIT;
 	render_texts_done(&t);
 	t = (struct render_texts)RENDER_TEXTS_INIT;
-	assert_int_equal(render_all(&p, role, &none, control, &t, &err), ERR_OK);
+	assert_int_equal(render_all(&p, role, &none, NULL, control, &t, &err), ERR_OK);
 	if (!has(&t.conf, line))
 		fail_msg("no %s in %s", line, buf_str(&t.conf));
 }

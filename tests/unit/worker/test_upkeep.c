@@ -135,11 +135,29 @@ static void test_reload_comes_early(void **state)
 	}
 }
 
+static void test_sync_waits_for_the_first_reload(void **state)
+{
+	(void)state;
+	runs(PG_ROLE_PRIMARY);
+	r.srv.probe.facts.valid = true;
+	upkeep_found(&r.srv);
+	assert_true(upkeep_ssn_on_its_way(&r.srv));
+	r.srv.pg.files_in_force = r.srv.upkeep->reload.first = true;
+	reload_ends(true);
+	assert_true(upkeep_ssn_on_its_way(&r.srv));
+	r.srv.probe.facts.asked_at_ms = clock_boot_ms();
+	assert_false(upkeep_ssn_on_its_way(&r.srv));
+	upkeep_reload(&r.srv, false);
+	assert_false(upkeep_ssn_on_its_way(&r.srv));
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test_setup_teardown(test_failed_write, set_up, tear_down),
 		cmocka_unit_test_teardown(test_reload_comes_early, tear_down),
+		cmocka_unit_test_setup_teardown(
+			test_sync_waits_for_the_first_reload, set_up, tear_down),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

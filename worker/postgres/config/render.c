@@ -15,6 +15,7 @@
 #include "common/config/access/hba.h"
 #include "worker/postgres/config/libraries.h"
 #include "worker/postgres/config/parameters.h"
+#include "worker/postgres/config/sync_names.h"
 #include "worker/postgres/config/syncfs.h"
 
 bool render_uses_base(const struct pgctx *p)
@@ -342,9 +343,21 @@ enum err_code render_recovery(
 	return rc;
 }
 
+static bool copy_upstream(const struct buf *conf, struct recovery *r)
+{
+	static const char *const names[] = { "primary_conninfo", "primary_slot_name" };
+	char value[LIMIT_CONNINFO * 4];
+	bool ok = true;
+	for (size_t i = 0; ok && i < ARRAY_LEN(names); i++) {
+		if (setting_of_conf(names[i], buf_str(conf), conf->len, value, sizeof(value)))
+			ok = params_set_new(r->settings, names[i], json_string_nocheck(value));
+	}
+	return ok;
+}
+
 static enum err_code recovery_lines(struct pgctx *p, enum pg_role role,
-	const struct pg_target *target, const json_t *conf, struct render_texts *out,
-	struct buf *lines, struct buf *notes, struct err *err)
+	const struct pg_target *target, const struct buf *upstream_conf, const json_t *conf,
+	struct render_texts *out, struct buf *lines, struct buf *notes, struct err *err)
 {
 	static struct recovery r; /* large */
 	bool standby = role != PG_ROLE_PRIMARY && role != PG_ROLE_PROMOTED;
@@ -357,6 +370,8 @@ static enum err_code recovery_lines(struct pgctx *p, enum pg_role role,
 	else if (render_keeps_recovery(p) || p->major < 12)
 		return ERR_OK;
 	else if (!primary_recovery(conf, &r))
+		rc = err_set(err, ERR_NOMEM, 0, "recovery settings");
+	if (rc == ERR_OK && standby && upstream_conf != NULL && !copy_upstream(upstream_conf, &r))
 		rc = err_set(err, ERR_NOMEM, 0, "recovery settings");
 	if (rc == ERR_OK)
 		recovery_write(&r, p->major, p->pgpass, lines, &out->pass, notes);
@@ -452,7 +467,8 @@ static void tell_floor(json_t *diff)
 }
 
 enum err_code render_all(struct pgctx *p, enum pg_role role, const struct pg_target *target,
-	const struct pg_control *control, struct render_texts *out, struct err *err)
+	const struct buf *upstream_conf, const struct pg_control *control, struct render_texts *out,
+	struct err *err)
 {
 	json_t *params = NULL, *recovery = NULL, *diff = NULL;
 	AUTO(buf) notes = BUF_INIT(16384);
@@ -465,7 +481,8 @@ enum err_code render_all(struct pgctx *p, enum pg_role role, const struct pg_tar
 		pgctx_set_pending(p, json_incref(diff));
 	}
 	if (rc == ERR_OK)
-		rc = recovery_lines(p, role, target, recovery, out, &lines, &notes, err);
+		rc = recovery_lines(
+			p, role, target, upstream_conf, recovery, out, &lines, &notes, err);
 	/* Before 12 they are a file of their own, and no settings. */
 	bool own_file = p->major < 12;
 	if (rc == ERR_OK)

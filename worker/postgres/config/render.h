@@ -18,10 +18,12 @@ struct render_texts {
 		.recovery = BUF_INIT(RENDER_TEXT_MAX)                                              \
 	}
 void render_texts_done(struct render_texts *t);
-/* The texts for a role and target; control != NULL: its values are the floor of a standby. */
+/* The texts for a role and target; control != NULL: its values are the floor of a standby. If
+ * upstream_conf is not NULL, a standby keeps the upstream that this text of postgresql.conf names.
+ */
 MUST_USE enum err_code render_all(struct pgctx *p, enum pg_role role,
-	const struct pg_target *target, const struct pg_control *control, struct render_texts *out,
-	struct err *err);
+	const struct pg_target *target, const struct buf *upstream_conf,
+	const struct pg_control *control, struct render_texts *out, struct err *err);
 /* The recovery settings that render_all writes for a target, as recovery_compare wants them;
  * without password and passfile. */
 MUST_USE enum err_code render_recovery(

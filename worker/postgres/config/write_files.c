@@ -95,6 +95,17 @@ static void take_standby_slots(struct pgctx *p, const struct co *co)
 			sizeof(p->standby_slots));
 }
 
+/* Called after FILES_READ of postgresql.conf. Until a new worker has chosen the upstream, only that
+ * file names it. */
+static enum err_code render_files(struct seq_render *s, const struct co *co, struct err *err)
+{
+	struct pgctx *p = s->p;
+	bool from_file =
+		s->keeps_upstream && !p->follow_known && p->target.kind == TARGET_NONE && co->ok;
+	return render_all(p, s->role, s->keeps_upstream ? &p->target : &s->target,
+		from_file ? &co->data : NULL, s->for_start ? s->control : NULL, &s->texts, err);
+}
+
 static uint64_t hash_of(const struct buf *text)
 {
 	return hash_add_bytes(1, text->data, text->len);
@@ -154,8 +165,7 @@ static void write_step(struct co *co)
 	take_standby_slots(p, co);
 	s->is_users = co->ok && !conf_is_ours(buf_str(&co->data), co->data.len);
 	s->texts = (struct render_texts)RENDER_TEXTS_INIT;
-	if (render_all(p, s->role, &s->target, s->for_start ? s->control : NULL, &s->texts, &err) !=
-		ERR_OK) {
+	if (render_files(s, co, &err) != ERR_OK) {
 		render_texts_done(&(s)->texts);
 		CO_RETURN(co, false, "configuration: %s", err.text);
 	}

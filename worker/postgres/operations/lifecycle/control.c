@@ -405,7 +405,7 @@ void seq_reload_step(struct co *co)
 		CO_RETURN(co, true, "not running");
 	s->render = (struct seq_render){ .p = p,
 		.role = p->role == PG_ROLE_PROMOTED ? PG_ROLE_PRIMARY : p->role,
-		.target = p->target };
+		.keeps_upstream = true };
 	co_call(co, &s->render.co, seq_render_step);
 	CO_WAIT(co);
 	if (!co->ok)
@@ -414,13 +414,8 @@ void seq_reload_step(struct co *co)
 	s->first = !p->files_in_force;
 	p->files_in_force = true;
 	if (!s->render.changed && !s->force) {
-		/* The worker before may have ended between the files and its signal. */
-		if (s->first) {
-			co_pg_signal(co, SIGHUP, 0);
-			CO_WAIT(co);
-		}
-		/* What waits for a restart only that one knew; or a change was taken back before it
-		 * came into the files. */
+		/* A new worker does not know which settings wait for a restart. Or a change was
+		 * taken back before it came into the files. */
 		if (s->first || json_object_size(p->pending_restart) > 0) {
 			pgctx_params_local(p, &p->sql, "2000");
 			ask_pending(co, p);
@@ -428,8 +423,11 @@ void seq_reload_step(struct co *co)
 			if (co->ok)
 				render_take_pending(p, co->res);
 		}
-		CO_RETURN(
-			co, true, "No PostgreSQL configuration items changed, nothing to reload.");
+		if (!s->first)
+			CO_RETURN(co, true,
+				"No PostgreSQL configuration items changed, nothing to reload.");
+		/* The previous worker may have ended between the files and its signal. */
+		s->no_callback = true;
 	}
 	s->signalled_ms = clock_boot_ms();
 	co_pg_signal(co, SIGHUP, 0);

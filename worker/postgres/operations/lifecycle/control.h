@@ -20,6 +20,7 @@ struct seq_render {
 	struct pgctx *p;
 	enum pg_role role;
 	struct pg_target target;
+	bool keeps_upstream; /* ignore target, and leave a standby with the upstream that it has */
 	bool new_program; /* PostgreSQL may have been updated: its settings are asked for again */
 	bool for_start;	  /* role not primary: pg_control's floor applies */
 	const struct pg_control *control;
@@ -148,8 +149,8 @@ struct seq_reload {
 	bool no_callback;
 	struct seq_render render;
 	bool sleeps; /* out: after the signal, before it asks which settings need a restart */
+	bool first;  /* out: this worker's first reload of a server that it has not started */
 	/* private */
-	bool first; /* of this worker, for a server that it has not started */
 	int64_t signalled_ms;
 	unsigned tries;
 };
