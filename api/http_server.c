@@ -28,6 +28,12 @@
 #define DRAIN_MS     5000	 /* idle connections of a listener that was replaced */
 #define HOPE_LOOK_MS 100	 /* at names that are being looked up */
 
+/* While a TLS handshake waits for the client, libmicrohttpd 0.9.75 asks to be run again at once,
+ * which would take a whole processor. So the listener pauses after a few such runs. New data or a
+ * response that is ready ends the pause. */
+#define EMPTY_RUNS_MAX 8
+#define EMPTY_PAUSE_MS 10
+
 /* ---- connections ---- */
 
 static void sweep(struct loop *l, void *arg);
@@ -338,9 +344,14 @@ static void library_panic(void *cls, const char *file, unsigned line, const char
 
 static void run(struct listener *l)
 {
+	unsigned empty_reads = tls_session_empty_reads();
+	if (l->kick || l->pause_until_ms != 0)
+		l->empty_runs = 0;
 	l->kick = false;
 	if (MHD_run(l->daemon) != MHD_YES)
 		log_error("could not process HTTP requests: libmicrohttpd returned an error");
+	l->empty_runs = tls_session_empty_reads() != empty_reads ? l->empty_runs + 1 : 0;
+	l->pause_until_ms = l->empty_runs >= EMPTY_RUNS_MAX ? clock_boot_ms() + EMPTY_PAUSE_MS : 0;
 }
 
 static void on_epoll(struct loop *loop, int fd, short revents, void *arg)
@@ -348,7 +359,9 @@ static void on_epoll(struct loop *loop, int fd, short revents, void *arg)
 	(void)loop;
 	(void)fd;
 	(void)revents;
-	run(arg);
+	struct listener *l = arg;
+	l->empty_runs = 0;
+	run(l);
 }
 
 static void on_timer(struct loop *loop, void *arg)
@@ -469,7 +482,8 @@ static void stop(struct http *h, struct listener **at)
 static bool has_work(const struct listener *l)
 {
 	MHD_UNSIGNED_LONG_LONG wait_ms;
-	return l->kick || (MHD_get_timeout(l->daemon, &wait_ms) == MHD_YES && wait_ms == 0);
+	return l->kick || (l->pause_until_ms == 0 &&
+				  MHD_get_timeout(l->daemon, &wait_ms) == MHD_YES && wait_ms == 0);
 }
 
 void http_run_ready(struct http *h)
@@ -509,6 +523,8 @@ void http_after_turn(struct http *h)
 		int64_t at_ms = l->end_at_ms > now_ms ? l->end_at_ms : 0;
 		if (l->kick)
 			at_ms = now_ms;
+		else if (l->pause_until_ms != 0)
+			at_ms = l->pause_until_ms;
 		else if (MHD_get_timeout(l->daemon, &wait_ms) == MHD_YES &&
 			 (at_ms == 0 || wait_ms < (uint64_t)(at_ms - now_ms)))
 			at_ms = now_ms + (wait_ms < 3600000 ? (int64_t)wait_ms : 3600000);

@@ -29,8 +29,10 @@ struct listener {
 	enum verify_client verify_client;
 	gnutls_certificate_credentials_t monitoring; /* see tls_session.h; NULL = none; owned */
 	bool kick;				     /* a connection was resumed: run it */
-	bool closing;	   /* retired or stopping: it takes no new stream */
-	int64_t end_at_ms; /* retired: idle connections are closed then */
+	bool closing;	     /* retired or stopping: it takes no new stream */
+	int64_t end_at_ms;   /* retired: idle connections are closed then */
+	unsigned empty_runs; /* runs in a row in which a TLS connection found no data */
+	int64_t pause_until_ms;
 	struct loop_timer timer;
 };
 

@@ -1,6 +1,7 @@
 /* See tls_session.h. */
 #include "api/tls_session.h"
 
+#include <errno.h>
 #include <stdint.h>
 #include <string.h>
 #include <sys/socket.h>
@@ -70,11 +71,19 @@ static bool explain_https(int fd)
 	return true;
 }
 
+static unsigned empty_reads;
+
+unsigned tls_session_empty_reads(void)
+{
+	return empty_reads;
+}
+
 /* GnuTLS reads the header of each record by itself, and no header begins with a letter. */
 static ssize_t receive(gnutls_transport_ptr_t transport, void *out, size_t max)
 {
 	int fd = (int)(intptr_t)transport;
 	ssize_t n = recv(fd, out, max, 0);
+	empty_reads += n < 0 && errno == EAGAIN;
 	bool is_http = max == RECORD_HEADER_BYTES && n == RECORD_HEADER_BYTES &&
 		       memcmp(out, "GET /", RECORD_HEADER_BYTES) == 0;
 	return is_http && explain_https(fd) ? 0 : n;
