@@ -137,7 +137,7 @@ struct http_call *rest_get_start(struct ctl *c, const json_t *member, const char
 struct http_call *rest_post_start(struct ctl *c, const json_t *member, const char *path,
 	const json_t *body, int64_t wait_ms, http_done_fn done, void *arg);
 void rest_call_each(struct ctl *c, const json_t *members, const char *method, const char *path,
-	int64_t wait_ms, struct answer *out);
+	const json_t *body, int64_t wait_ms, struct answer *out);
 /* Frees the body that out had. */
 void answer_take(struct answer *out, const struct http_reply *r);
 void answer_done(struct answer *a);

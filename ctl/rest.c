@@ -254,13 +254,14 @@ void rest_call(struct ctl *c, const json_t *member, const char *method, const ch
 void rest_get_each(
 	struct ctl *c, const json_t *members, const char *path, int64_t wait_ms, struct answer *out)
 {
-	rest_call_each(c, members, "GET", path, wait_ms, out);
+	rest_call_each(c, members, "GET", path, NULL, wait_ms, out);
 }
 
 void rest_call_each(struct ctl *c, const json_t *members, const char *method, const char *path,
-	int64_t wait_ms, struct answer *out)
+	const json_t *body, int64_t wait_ms, struct answer *out)
 {
 	struct err err = ERR_INIT;
+	AUTO_FREE char *text = body != NULL ? json_python(body) : NULL;
 	size_t count = json_array_size(members);
 	struct parallel {
 		struct call call;
@@ -277,7 +278,9 @@ void rest_call_each(struct ctl *c, const json_t *members, const char *method, co
 		if (p->call.done)
 			continue;
 		struct http_request req = request_for(c, p->to.url, p->to.unix_socket, method);
-		req.deadline_ms = clock_boot_ms() + wait_ms;
+		req.body = text;
+		req.body_len = text != NULL ? strlen(text) : 0;
+		req.deadline_ms = wait_ms > 0 ? clock_boot_ms() + wait_ms : 0;
 		(void)http_send(c->http, &req, on_reply, NULL, &p->call);
 	}
 	for (size_t i = 0; i < count; i++) {

@@ -275,16 +275,14 @@ static void print_finding(struct run *r, const char *member, const char *level, 
 	r->warnings += str_eq(level, "warning");
 }
 
-static void check_member(struct run *r, const json_t *member, const json_t *body)
+static void print_check(struct run *r, const json_t *member, const struct answer *a)
 {
-	struct answer a;
 	const char *name = member_str(member, "name");
-	json_auto_t *doc = post(r, member, body, 0, &a);
+	json_auto_t *doc = answer_json_ok(a);
 	json_t *finding;
 	size_t index;
 	if (doc == NULL)
-		print_finding(r, name, "error", refusal(&a));
-	answer_done(&a);
+		print_finding(r, name, "error", refusal(a));
 	if (json_path_str(doc, "bin_dir") != NULL)
 		printf("  %s: the new programs are in %s\n", name, json_path_str(doc, "bin_dir"));
 	json_array_foreach(json_object_get(doc, "findings"), index, finding)
@@ -310,10 +308,16 @@ static void check(struct run *r, const json_t *body)
 	size_t index;
 	printf("Checking cluster %s for PostgreSQL %s:\n", r->v.scope, args_value(r->a, "to"));
 	(void)fflush(stdout);
+	struct answer *answers = calloc(json_array_size(members(r)) + 1, sizeof(*answers));
+	if (answers == NULL)
+		fail("out of memory");
+	rest_call_each(r->c, members(r), "POST", ROUTE, body, 0, answers);
 	json_array_foreach(members(r), index, member)
 	{
-		check_member(r, member, body);
+		print_check(r, member, &answers[index]);
+		answer_done(&answers[index]);
 	}
+	free(answers);
 	if (keep == NULL)
 		print_finding(r, r->v.scope, args_has(r->a, "check") ? "warning" : "error",
 			"no replica can be spared to stay on the old version: choose --keep MEMBER "

@@ -76,7 +76,7 @@ void doctor_ask_members(struct doctor *d)
 	if (answers == NULL)
 		fail("out of memory");
 	int64_t sent_us = clock_wall_us();
-	rest_call_each(d->c, asked, "POST", "/pgregent/checks", CHECKS_MS, answers);
+	rest_call_each(d->c, asked, "POST", "/pgregent/checks", NULL, CHECKS_MS, answers);
 	json_array_foreach(asked, index, m)
 	{
 		take_response(d, member_str(m, "name"), &answers[index], sent_us);
