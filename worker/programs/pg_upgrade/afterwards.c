@@ -100,8 +100,10 @@ void step_analyze(struct job *j)
 	if (!programs_find(j, j->u.to, &j->new_bin))
 		fail("could not find the programs of PostgreSQL %d", (int)j->u.to);
 	sql_export(json_object_get(j->request, "local"));
-	/* ANALYZE may take as long as its tables need, but does not wait for a lock for ever. */
-	sql_export_options((int)j->u.to, " -c lock_timeout=30s");
+	/* ANALYZE may take as long as its tables need, but does not wait for a lock for ever. It
+	 * commits three times for each table, and statistics are not worth a wait for the disk and
+	 * the standbys. */
+	sql_export_options((int)j->u.to, " -c lock_timeout=30s -c synchronous_commit=off");
 	/* A restart or crash of the server ends this connection too, unlike an error of ANALYZE. */
 	PGconn *idle = sql_try_connect(json_object_get(j->request, "local"), NULL);
 	if (!process_run(j, j->new_bin.s, argv, &output))
