@@ -27,8 +27,9 @@ from namespaces.machines import (CONFIG, PASSWORD, Machine, create_application, 
 PROGRAMS = ("pgregent", "etcd")
 CLIENTS = 4
 LOAD = ("--no-vacuum", "--client", CLIENTS, "--protocol", "prepared")
-# This also covers the checks that an agent makes once after its start.
 WARM_UP_S = 2
+# For this long after its start, a node reads its registry in etcd five times as often as later.
+AGENT_START_S = 15
 SERVERS = ("SELECT pg_postmaster_start_time(), current_setting('synchronous_standby_names'), count(*)"
            " FROM pg_stat_replication WHERE sync_state = 'quorum'")
 
@@ -70,6 +71,7 @@ def start_agents(machines: list[Machine], leader: Machine) -> None:
     wait_until(lambda: re.search(r"^Writes: +yes", leader.run("pgregentctl", "status").stdout, re.M), 90, "the leader is back", every=0.3)
     set_maintenance_mode(machines, leader, False)
     wait_ok(leader)
+    time.sleep(AGENT_START_S - WARM_UP_S)
 
 
 def spread(values: list[float], digits: int) -> str:
@@ -80,7 +82,7 @@ def compare(machines: list[Machine], leader: Machine, seconds: int, end: float) 
     rates: dict[bool, list[float]] = {True: [], False: []}
     shares: dict[str, list[float]] = {program: [] for program in PROGRAMS}
     servers, agents, pair_s = leader.sql(SERVERS), True, 0.0
-    rate(leader, seconds)
+    rate(leader, max(seconds, AGENT_START_S))
     while len(rates[True]) < 2 or time.monotonic() + pair_s < end:
         began = time.monotonic()
         # Each pair begins as the last one has ended, so a steady drift favours neither side.
