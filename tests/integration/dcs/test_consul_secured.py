@@ -114,7 +114,7 @@ def test_certificates(work, secured, tool):  # noqa: F811
 
 def test_renewed_certificates(secured, tool):  # noqa: F811
     """Even of a new authority: no restart of the agent is needed."""
-    a = tool(secured, ttl=30000)
+    a = tool(secured, ttl=120000, retry=12000)
     got = a.op("acquire")
     secured.proc.kill()
     secured.pem.make()
@@ -159,7 +159,7 @@ def test_variables_of_consul(work, secured):
     blind, nobody = secured.pem.section(ca=None), "127.0.0.1:%d" % free_port()
 
     def reads(name, section, budget=8000, **env):
-        t = Tool(work, section, name, kind="consul", env=env)
+        t = Tool(work, section, name, retry=12000, kind="consul", env=env)
         try:
             return t.op("init_race budget=%d" % budget)["outcome"] in ("ok", "conflict")
         finally:

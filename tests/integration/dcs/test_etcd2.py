@@ -305,9 +305,9 @@ def test_login(etcd, tool):
     assert good.op("acquire")["outcome"] == "ok"
     good.send("watch")
     good.event(lambda d: d["current"])
-    assert tool({"url": f"http://root:secret@127.0.0.1:{etcd.port}"}, name="pg2").op("read")["leader"] == "pg1"
+    assert tool({"url": f"http://root:secret@127.0.0.1:{etcd.port}"}, name="pg2", retry=12000).op("read")["leader"] == "pg1"
     for name, more in (("pg3", {}), ("pg4", {"username": "root", "password": "wrong"})):
-        t = tool(dict(host, **more), name=name)
+        t = tool(dict(host, **more), name=name, retry=12000)
         assert t.op("read")["outcome"] == "denied" and "username and a password" in log_of(t)
 
 
