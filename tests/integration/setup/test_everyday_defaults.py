@@ -150,6 +150,7 @@ def test_pg_cron_and_a_cdc_tool_through_a_failover(work):
         leader.power_off()
         others = [m for m in machines if m is not leader]
         successor = wait_cluster(others, "Quorum Standby")
+        wait_until(lambda: successor.sql("SELECT pg_is_in_recovery()") == "f", 30, "the promotion has ended", every=0.2)
         ticks = successor.sql("SELECT count(*) FROM ticks")
         assert captured(successor, 4) >= {3, 4}
         wait_until(lambda: successor.sql("SELECT count(*) FROM ticks") != ticks, 90, "the job runs on the new leader", every=2)

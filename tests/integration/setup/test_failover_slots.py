@@ -7,10 +7,10 @@ from namespaces.machines import machines_on_bridge, wait_cluster
 
 
 @pytest.mark.root
-def test_a_standby_synchronizes_a_failover_slot(work, monkeypatch):
-    monkeypatch.setenv("PGREGENT_PG_BIN", programs_of(17))
+def test_a_standby_synchronizes_a_failover_slot(work):
+    programs = ("--bin-dir", programs_of(17))
     with machines_on_bridge(work, 2) as (leader, standby):
-        standby.join(leader.init_cluster())
+        standby.join(leader.init_cluster(*programs), *programs)
         assert wait_cluster([leader, standby]) is leader
         leader.ok("pgregentctl", "edit-config", "--force", "-p", "hot_standby_feedback=on", "-p", "sync_replication_slots=on")
         leader.sql("SELECT pg_create_logical_replication_slot('orders', 'pgoutput', failover => true)")
