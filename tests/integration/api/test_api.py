@@ -530,14 +530,10 @@ def test_a_tls_handshake_that_waits_does_not_spin(rig, pki):
     rig.publish()
     rig.configure(certfile=f"{pki}/server.crt", keyfile=f"{pki}/server.key")
     api = next(iter(util.descendants(rig.proc.pid)))
-
-    def sleeps():
-        with open("/proc/%d/stat" % api) as f:
-            return f.read().rpartition(")")[2].split()[0] == "S"
     with socket.create_connection(("127.0.0.1", rig.port), timeout=10) as s:
         s.sendall(b"\x16\x03")
         assert rig.status("/primary", context=context(pki)) == 200
-        util.wait_until(sleeps, 8, "the process sleeps while the client is silent")
+        util.wait_until(lambda: util.is_asleep(api), 8, "the process sleeps while the client is silent")
         assert rig.status("/primary", context=context(pki)) == 200
 
 

@@ -1,13 +1,14 @@
 """protect_commits: no client is told of a commit, or sees one, that a failover then loses."""
 import json
 import os
+import signal
 import time
 
 import psycopg2
 import psycopg2.extras
 import pytest
 
-from basics.util import pg_bin, wait_until
+from basics.util import freeze, is_asleep, pg_bin, wait_until
 from features.commit_module import finds_module
 from features.protected_cluster import REFUSAL, ask, crash, cut_off, finish_login, own, protected, refusal, run_aside, settle, slow_login, waiting
 from members.cluster import Cluster
@@ -79,14 +80,29 @@ def test_only_a_waiting_commit_is_protected(make):
     assert n0.sql("SELECT id FROM t") == [(1,)]
 
 
+def has_pending_sigterm(pid):
+    with open(f"/proc/{pid}/status") as status:
+        return any(int(line.split()[1], 16) >> (signal.SIGTERM - 1) & 1 for line in status if line.startswith(("SigPnd", "ShdPnd")))
+
+
 def test_a_waiting_commit_does_not_hold_up_a_shutdown(make):
+    """The postmaster's SIGTERM arrives while the module's repetition of an earlier one is pending."""
     c, _ = protected(make, 2)
     n0, n1 = c.members
     with cut_off(n0, [n1]):
         outcome = run_aside(n0, "INSERT INTO t VALUES (1)")
         pid, = wait_until(lambda: waiting(n0), BOUND, "the commit waits")
         own(n0, f"SELECT pg_terminate_backend({pid})")
-        stop(n0)
+        wait_until(lambda: not has_pending_sigterm(pid) and is_asleep(pid), BOUND, "the backend has taken the signal")
+        freeze(pid)
+        try:
+            wait_until(lambda: has_pending_sigterm(pid), BOUND, "the module repeats the signal")
+            before = len(n0.proc.text())
+            n0.proc.signal(signal.SIGTERM)
+            wait_until(lambda: "logical replication launcher" in n0.proc.text()[before:], BOUND, "the postmaster has signalled its children")
+        finally:
+            os.kill(pid, signal.SIGCONT)
+        n0.proc.wait(BOUND)
     assert outcome != ["done"]
     with open(n0.dir + "/data/global/pg_control", "rb") as f:
         assert f.read(20)[16] == 1  # DB_SHUTDOWNED

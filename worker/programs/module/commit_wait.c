@@ -29,6 +29,11 @@
 #define SHUTDOWN_RETRIES 5
 #define WAIT_CLASS_MASK	 0xFF000000U
 
+/* Older versions of glibc lack this name. */
+#ifndef sigev_notify_thread_id
+#define sigev_notify_thread_id _sigev_un._tid
+#endif
+
 struct deferred_signal {
 	struct sigaction handler; /* PostgreSQL's */
 	timer_t retry_timer;	  /* sends the signal again while it is pending */
@@ -112,9 +117,12 @@ static void on_signal(int number, siginfo_t *info, void *context)
 	errno = saved_errno;
 }
 
+/* Linux drops a signal if the same one is pending, but keeps those for a thread apart from those
+ * for its process. So the timer signals the thread, and cannot hide the postmaster's SIGTERM. */
 static bool create_timer(int number, struct deferred_signal *deferred)
 {
-	struct sigevent event = { .sigev_notify = SIGEV_SIGNAL, .sigev_signo = number };
+	struct sigevent event = { .sigev_notify = SIGEV_THREAD_ID, .sigev_signo = number };
+	event.sigev_notify_thread_id = getpid();
 	return timer_create(CLOCK_MONOTONIC, &event, &deferred->retry_timer) == 0;
 }
 

@@ -111,6 +111,11 @@ def pid_state(pid):
         return None
 
 
+def is_asleep(pid):
+    with open(f"/proc/{pid}/stat") as stat:
+        return stat.read().rpartition(")")[2].split()[0] == "S"
+
+
 def freeze(pid):
     """SIGSTOP, and it has stopped."""
     os.kill(pid, signal.SIGSTOP)
