@@ -22,12 +22,12 @@ if [ "${1:-}" = --quick ]; then
 	mapfile -t tests < <(awk '/^[a-z]/ {print "tests/integration/" $1}' tests/integration/quick.txt)
 	# Five clusters keep two processors busy. More would end no sooner, and would starve each other until leases expire.
 	jobs=${JOBS:-$((3 * $(nproc) / 2))}
-	# The life test is the longest, and a second process runs the other tests that need root. Unlike load, loadgroup hands out the tests one by one, in their order.
-	distribution=loadgroup root_jobs=(-n 2 --dist loadgroup)
+	# The life test is the longest, and a second process runs the other tests that need root.
+	root_jobs=(-n 2 --dist loadgroup)
 else
 	tests=("${@:2}")
 	# Some tests of the whole suite keep a processor busy, and others have tight time limits.
-	jobs=${JOBS:-$(nproc)} distribution=load root_jobs=()
+	jobs=${JOBS:-$(nproc)} root_jobs=()
 	# The tests that need root take about half as long as all others together, so they get half as many processes.
 	[ "$jobs" -lt 4 ] || root_jobs=(-n $((jobs / 2)) --dist loadgroup)
 	[ -z "${1:-}" ] || pytest+=(-k "$1")
@@ -55,7 +55,8 @@ fi
 	"${pytest[@]}" "${root_jobs[@]}" -m "root$only" --durations=5 >"$out.root" 2>&1
 	echo $? >"$out.root.rc"
 } &
-run "${as_user[@]}" "${pytest[@]}" -n "$jobs" --dist "$distribution" --durations=15 -m "not root and not alone$only"
+# Unlike load, loadgroup hands out the tests one by one, so that the long tests of one file do not all wait for one process.
+run "${as_user[@]}" "${pytest[@]}" -n "$jobs" --dist loadgroup --durations=15 -m "not root and not alone$only"
 wait
 run sh -c 'cat "$1"; exit "$(cat "$1.rc")"' sh "$out.root"
 run "${as_user[@]}" "${pytest[@]}" -m "alone and not root$only"
