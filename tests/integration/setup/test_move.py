@@ -46,6 +46,8 @@ def test_the_leader_loses_its_address(machines):
 
     first.ok("sh", "-ec", "ip address flush dev eth0; ip address add 10.78.0.11/24 dev eth0")
     first.address = "10.78.0.11"
+    # As archive_timeout or a crash recovery does, this puts the leader up to 16 MB ahead without a commit.
+    first.sql("SELECT pg_logical_emit_message(false, 'a', 'b'), pg_switch_wal()")
     wait_until(lambda: "its machine no longer has 10.78.0.1" in first.run("pgregentctl", "status").stdout, 60,
                lambda: first.run("pgregentctl", "status").stdout, every=1)
     wait_until(lambda: insert([second, third], 1), 60, "a failover", every=0.5)

@@ -178,6 +178,11 @@ static void change_members(
 
 /* ---- quorum commit ---- */
 
+/* A leader that is cut off from its standbys gets 16 MB ahead of them with each switch of the WAL
+ * segment, by archive_timeout or a crash recovery. The default maximum_lag_on_failover of 1 MB
+ * would then prevent the failover, although the quorum has every acknowledged commit. */
+#define QUORUM_MAXIMUM_LAG_BYTES (32 * 1024 * 1024)
+
 /* Once in a cluster's life, and only if synchronous_mode has not been set to anything. */
 static void begin_quorum_commit(struct node *n, struct entry *registry)
 {
@@ -188,6 +193,9 @@ static void begin_quorum_commit(struct node *n, struct entry *registry)
 		return;
 	if (json_object_get(config.doc, "synchronous_mode") == NULL) {
 		json_object_set_new(config.doc, "synchronous_mode", json_string("quorum"));
+		if (json_object_get(config.doc, "maximum_lag_on_failover") == NULL)
+			json_object_set_new(config.doc, "maximum_lag_on_failover",
+				json_integer(QUORUM_MAXIMUM_LAG_BYTES));
 		if (entry_put(n, key, &config, NULL) != ERR_OK)
 			return;
 		log_info(
