@@ -460,6 +460,8 @@ def test_wrong_file(work):
         os.kill(worker, signal.SIGKILL)
         wait_until(lambda: "keeping the current configuration" in m.proc.text(), 10, "the next worker says what is wrong")
         wait_until(lambda: m.status("/primary")[0] == 200 and m.helper("worker") not in (None, worker), 10, "it leads")
+        # Only a worker that has read the DCS knows that the cluster exists.
+        wait_until(lambda: "the leader with the lock" in m.proc.text().partition("incarnation=2")[2], 10, "its first HA cycle")
 
         edit(m, "broken: [\ntags:", "tags:")
         edit(m, "  listen: 127.0.0.1:%d" % m.rest, "  listen: nowhere")

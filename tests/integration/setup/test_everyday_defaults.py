@@ -139,6 +139,9 @@ def test_pg_cron_and_a_cdc_tool_through_a_failover(work):
         assert captured(leader, 1) == {1}
         follow(leader, advice)
         leader.sql("SELECT pg_create_logical_replication_slot('forgotten', 'pgoutput')")
+        # The standbys restart to copy the slot, and libpq does not try the next host when a shutdown interrupts its login.
+        wait_until(lambda: all(m is leader or "logical slot orders: copied from the primary" in m.logged() for m in machines),
+                   120, "the standbys have copied the slot", every=1)
         for m in machines:
             wait_until(lambda: m is leader or "Logical slot orders is safe to be used after a failover" in m.logged() or not captured(leader, 2),
                        120, m.name + " has a usable copy", every=1)

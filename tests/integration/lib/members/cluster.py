@@ -172,6 +172,7 @@ class Member:
 class Cluster:
     def __init__(self, base, n=3, store=None, member=Member, **dcs):
         self.base = base
+        self.bootstrap_bound_s = 40
         self.dcs = {"ttl": 6, "loop_wait": 1, "retry_timeout": 2, "maximum_lag_on_failover": 1048576,
                     "postgresql": {"use_pg_rewind": True, "parameters": {"max_connections": 60}}}
         self.dcs.update(dcs)
@@ -192,7 +193,7 @@ class Cluster:
             if m.proc is None or m.proc.proc.poll() is not None:
                 m.start()
         first = self.wait_leader(90) if needs_all else self.members[0]
-        wait_until(lambda: self.store.get("leader") == first.name and first.is_primary(), 40, first.name + " leads")
+        wait_until(lambda: self.store.get("leader") == first.name and first.is_primary(), self.bootstrap_bound_s, first.name + " leads")
         # The leader key comes first; configuration and identifier are written when the bootstrap has ended.
         wait_until(lambda: self.store.get("initialize"), 20, "the new cluster is published")
         for m in self.members[len(together):]:
