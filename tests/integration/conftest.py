@@ -29,7 +29,7 @@ def pytest_configure(config):
     if os.environ.get("PGREGENT_ETCD_BIN"):
         os.environ["PATH"] = os.environ["PGREGENT_ETCD_BIN"] + ":" + os.environ["PATH"]
     config.addinivalue_line("markers", "etcd3: asks etcd's v3 API itself, so no other store can stand in for it")
-    config.addinivalue_line("markers", "alone: counts processes of its user or measures; no other test beside it")
+    config.addinivalue_line("markers", "alone: counts processes of its user, measures, or needs free processors; no other test beside it")
 
 
 def pytest_collection_modifyitems(items):

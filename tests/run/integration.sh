@@ -52,7 +52,7 @@ if [ "$(id -u)" -eq 0 ]; then
 fi
 # The tests that need root (PID namespaces, capabilities, mounts) have a process of their own. For other users conftest.py skips them.
 {
-	"${pytest[@]}" "${root_jobs[@]}" -m "root$only" --durations=5 >"$out.root" 2>&1
+	"${pytest[@]}" "${root_jobs[@]}" -m "root and not alone$only" --durations=5 >"$out.root" 2>&1
 	echo $? >"$out.root.rc"
 } &
 # Unlike load, loadgroup hands out the tests one by one, so that the long tests of one file do not all wait for one process.
@@ -60,6 +60,7 @@ run "${as_user[@]}" "${pytest[@]}" -n "$jobs" --dist loadgroup --durations=15 -m
 wait
 run sh -c 'cat "$1"; exit "$(cat "$1.rc")"' sh "$out.root"
 run "${as_user[@]}" "${pytest[@]}" -m "alone and not root$only"
+run "${pytest[@]}" -m "alone and root$only"
 count_pytest "$out"
 failed=$((failed + broken))
 if [ "$failed" -eq 0 ]; then rm -rf "$work"; else echo "logs of the failed tests: $work"; fi

@@ -140,7 +140,9 @@ def test_each_node_is_rebooted_under_load(work):
         assert wait_cluster(machines, "Quorum Standby", 180).sql("SELECT count(*) FROM t WHERE n = -1") == "2"
 
 
+@pytest.mark.alone
 def test_a_lone_node_waits_for_a_limited_time(work):
+    """PostgreSQL cannot check that a session is idle and end it in one step. On a busy machine, a client sends several statements in between."""
     with machines_on_bridge(work, 1) as (m,):
         m.init_cluster()
         wait_cluster([m]).ok("pgregentctl", "edit-config", "--force", "-s", "ttl=20", "-s", "retry_timeout=8")
