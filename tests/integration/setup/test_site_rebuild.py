@@ -21,6 +21,11 @@ def wait_status(m, *phrases):
     wait_until(lambda: all(phrase in said for said in [text(m)] for phrase in phrases), 120, lambda: text(m), every=1)
 
 
+def sees_remote_primary(m):
+    members = json.loads(m.run("pgregentctl", "status", "--format", "json").stdout)["members"]
+    return any(member["site_replication"].get("primary") for member in members)
+
+
 def rows(m):
     return m.run("setpriv", "--reuid", "postgres", "psql", "-XAtq", "-h", "/run/postgresql", "-c", "SELECT n FROM t ORDER BY 1").stdout.split()
 
@@ -67,7 +72,9 @@ def test_after_a_restore_and_its_undo(work):
         first.ok("pgregentctl", "restore", "--undo", "--force")
         wait_status(site[0], "condition=remote_data_replaced")
         assert [rows(m) for m in site] == [["1", "3", "4"]] * 2
+        wait_until(lambda: sees_remote_primary(site[0]), 60, "the site has reached the restored primary", every=1)
         first.power_off()
+        wait_until(lambda: not sees_remote_primary(site[0]), 60, "the site has noticed the loss", every=1)
         said = site[0].run("pgregentctl", "promote-cluster", stdin="n\n").stdout
         assert "has received no WAL since" in said and "restored from a backup" in said
         assert "nothing was changed" in site[0].run(*REBUILD).stderr
