@@ -58,8 +58,8 @@ def test_a_lost_synchronous_standby_is_replaced_beside_300_slots(cluster):
 
 @pytest.mark.alone
 def test_2000_permanent_slots(cluster):
-    """The names are so long that the LSNs of all slots would not fit into POST /failsafe. With the sanitizers, an HA cycle with these slots takes
-    so much of its second that the agents cannot share the processors with other tests."""
+    """The names are so long that the LSNs of all slots would not fit into POST /failsafe. The test runs alone, because on a busy
+    machine a leader with sanitizers creates only a few slots a second."""
     wanted = {"permanent_slot_of_the_tenant_with_the_number_%04d" % i: {"type": "physical"} for i in range(2000)}
     c = cluster(2, {"max_replication_slots": 2010}, failsafe_mode=True, ttl=20, retry_timeout=5).start()
     n0, n1 = c.members
