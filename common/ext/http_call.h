@@ -19,7 +19,8 @@ struct http_call {
 	http_done_fn done;
 	http_chunk_fn chunk;
 	void *arg;
-	bool started, cancelled, resolve_first;
+	bool started, cancelled, resolve_first, uses_tls;
+	int64_t waits_until_ms; /* the latest end of its wait in http_pace.c; 0: it does not wait */
 	struct dns_answer addrs; /* of the name, as they are being tried; none for an address */
 	enum { RECHECK_NONE = 0, RECHECK_ASKED, RECHECK_DONE } recheck; /* of cached addresses */
 	bool held, held_timed_out; /* a failure that waits for the recheck; its text is in error */
@@ -39,8 +40,10 @@ struct http {
 	struct loop_timer patience, sweep; /* of libcurl; of what is to be freed */
 	struct http_idle idle;		   /* of plain HTTP */
 	CURLSH *pool;			   /* libcurl's kept connections; NULL: none yet */
-	int64_t dropped_at_ms;	  /* plain connections idle since before that are not used again */
-	int64_t patient_until_ms; /* see http_needs_patience */
+	int64_t dropped_at_ms;	   /* plain connections idle since before that are not used again */
+	int64_t patient_until_ms;  /* see http_needs_patience */
+	int64_t paced_until_ms;	   /* no TLS request begins before this time */
+	struct loop_timer release; /* set while TLS requests wait */
 };
 
 /* http.c: the end of an attempt. The call is gone then, unless another address may be tried. */
@@ -54,9 +57,16 @@ MUST_USE bool http_curl_ready(struct http *h);
 void http_curl_prepare(struct http_call *c, const struct http_request *req);
 /* Hand the request to libcurl; addrs: of the name in it, NULL when it is an address. */
 void http_curl_start(struct http_call *c, const struct dns_answer *addrs);
+void http_curl_begin(struct http_call *c); /* the part of the start that follows the pacing */
 bool http_curl_unsent(const struct http_call *c); /* not a byte of the request has left */
 void http_curl_stop(struct http_call *c);	  /* it may be started again */
 void http_curl_soon(struct http *h);		  /* what is cancelled goes in the next turn */
 void http_curl_drop_pool(struct http *h); /* later calls use none of the present connections */
 void http_curl_call_done(struct http_call *c);
 void http_curl_done(struct http *h);
+
+/* http_pace.c. Calls http_curl_begin now, or later if the process is short of CPU time. */
+void http_pace_begin(struct http_call *c);
+bool http_pace_connecting(const struct http *h);	 /* a TLS handshake may be in progress */
+void http_pace_worked(struct http *h, int64_t since_ms); /* libcurl has run from then until now */
+void http_pace_answered(struct http *h);		 /* a request has got its response */

@@ -64,6 +64,7 @@ void http_curl_done(struct http *h)
 		curl_multi_cleanup(h->multi);
 	loop_timer_stop(h->loop, &h->patience);
 	loop_timer_stop(h->loop, &h->sweep);
+	loop_timer_stop(h->loop, &h->release);
 }
 
 bool http_curl_unsent(const struct http_call *c)
@@ -78,6 +79,7 @@ void http_curl_stop(struct http_call *c)
 	if (c->started)
 		curl_multi_remove_handle(c->h->multi, c->easy);
 	c->started = false;
+	c->waits_until_ms = 0;
 }
 
 void http_curl_call_done(struct http_call *c)
@@ -123,6 +125,8 @@ static void read_done(struct http *h)
 				r.text = "the connection was closed without a response";
 		}
 		http_call_ended(c, &r);
+		if (rc == CURLE_OK)
+			http_pace_answered(h);
 	}
 }
 
@@ -147,7 +151,11 @@ void http_curl_soon(struct http *h)
 static void act(struct http *h, curl_socket_t fd, int events)
 {
 	int running;
+	bool connecting = http_pace_connecting(h);
+	int64_t began_ms = clock_boot_ms();
 	CURLMcode rc = curl_multi_socket_action(h->multi, fd, events, &running);
+	if (connecting)
+		http_pace_worked(h, began_ms);
 	if (rc != CURLM_OK)
 		log_error("curl_multi_socket_action: %s", curl_multi_strerror(rc));
 	on_sweep(h->loop, h);
@@ -315,13 +323,18 @@ static bool is_one_too_many(const struct http_call *c)
 
 void http_curl_start(struct http_call *c, const struct dns_answer *addrs)
 {
+	if (addrs != NULL)
+		set_addresses(c, addrs);
+	http_pace_begin(c);
+}
+
+void http_curl_begin(struct http_call *c)
+{
 	int64_t now_ms = clock_boot_ms();
 	if (c->shakes_hands && is_one_too_many(c)) {
 		http_call_fail(c, "earlier connections still wait for their TLS handshake", true);
 		return;
 	}
-	if (addrs != NULL)
-		set_addresses(c, addrs);
 	if (c->deadline_ms != 0) {
 		int64_t left = c->deadline_ms - now_ms;
 		if (left < 1) {
@@ -431,7 +444,8 @@ static void set_options(struct http_call *c, const struct http_request *req)
 	curl_easy_setopt(e, CURLOPT_PROTOCOLS, (long)(CURLPROTO_HTTP | CURLPROTO_HTTPS));
 #endif
 	use_pool(c, req->fresh);
-	c->shakes_hands = req->fresh && c->chunk == NULL && str_starts(req->url, "https:");
+	c->uses_tls = str_starts(req->url, "https:");
+	c->shakes_hands = req->fresh && c->chunk == NULL && c->uses_tls;
 	if (req->once)
 		send_only_once(c);
 	if (req->unix_socket != NULL)

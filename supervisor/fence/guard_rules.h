@@ -2,19 +2,10 @@
  * dead-man. */
 #pragma once
 #include "common/core/margin.h"
+#include "common/core/minmax.h"
 #include "supervisor/fence/guard.h"
 
 #define NEVER INT64_MAX
-
-static inline int64_t min64(int64_t a, int64_t b)
-{
-	return a < b ? a : b;
-}
-
-static inline int64_t max64(int64_t a, int64_t b)
-{
-	return a > b ? a : b;
-}
 
 static inline int64_t ttl_of(const struct guard *g)
 {

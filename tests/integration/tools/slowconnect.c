@@ -1,8 +1,10 @@
-/* A library for LD_PRELOAD that makes each connection of the worker to the port SLOW_PORT occupy
- * that process, as a TLS handshake does on a busy machine. It appends the start and the end of each
- * such call to the file SLOW_LOG, in seconds since 1970. */
+/* A library for LD_PRELOAD that makes each connection of the worker to one of SLOW_PORTS occupy
+ * that process for SLOW_MS, as a TLS handshake does on a busy machine. It appends the start and the
+ * end of each such call to the file SLOW_LOG, in seconds since 1970. It does nothing until that
+ * file exists. */
 #include <errno.h>
 #include <netinet/in.h>
+#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -11,8 +13,6 @@
 #include <time.h>
 #include <unistd.h>
 
-#define COST_NS 300000000
-
 static double now_s(void)
 {
 	struct timespec now;
@@ -20,10 +20,10 @@ static double now_s(void)
 	return (double)now.tv_sec + (double)now.tv_nsec / 1e9;
 }
 
-static void occupy(const char *log_path)
+static void occupy(long cost_ms, const char *log_path)
 {
 	double began_s = now_s();
-	nanosleep(&(struct timespec){ .tv_nsec = COST_NS }, NULL);
+	nanosleep(&(struct timespec){ .tv_nsec = cost_ms * 1000000 }, NULL);
 	FILE *log = fopen(log_path, "ae");
 	if (log == NULL)
 		abort();
@@ -31,13 +31,23 @@ static void occupy(const char *log_path)
 	(void)fclose(log);
 }
 
+static bool is_listed(long port, char *ports)
+{
+	for (long listed; (listed = strtol(ports, &ports, 10)) != 0;) {
+		if (listed == port)
+			return true;
+	}
+	return false;
+}
+
 int connect(int fd, __CONST_SOCKADDR_ARG address, socklen_t len)
 {
 	const struct sockaddr_in *to = address.__sockaddr_in__;
-	const char *port = getenv("SLOW_PORT"), *log_path = getenv("SLOW_LOG");
-	if (strcmp(program_invocation_short_name, "pgregent-worker") == 0 && port != NULL &&
-		log_path != NULL && to->sin_family == AF_INET &&
-		ntohs(to->sin_port) == strtol(port, NULL, 10))
-		occupy(log_path);
+	char *ports = getenv("SLOW_PORTS");
+	const char *cost_ms = getenv("SLOW_MS"), *log_path = getenv("SLOW_LOG");
+	if (strcmp(program_invocation_short_name, "pgregent-worker") == 0 && ports != NULL &&
+		cost_ms != NULL && log_path != NULL && to->sin_family == AF_INET &&
+		is_listed(ntohs(to->sin_port), ports) && access(log_path, F_OK) == 0)
+		occupy(strtol(cost_ms, NULL, 10), log_path);
 	return (int)syscall(SYS_connect, fd, to, len);
 }

@@ -1,16 +1,7 @@
 /* The functions of keeper_state.c with which keeper_rules.c reads the lease manager's state. */
 #pragma once
+#include "common/core/minmax.h"
 #include "worker/ha/lease/keeper_rules.h"
-
-static inline int64_t min64(int64_t a, int64_t b)
-{
-	return a < b ? a : b;
-}
-
-static inline int64_t max64(int64_t a, int64_t b)
-{
-	return a > b ? a : b;
-}
 
 /* Whether failsafe acknowledgements allow the primary to run beyond the end of its DCS lease. */
 bool keeper_in_failsafe(const struct keeper *k);
