@@ -45,6 +45,18 @@ static json_t *status(struct ctl *c, bool *out_reached)
 	return o;
 }
 
+/* Waits for a process that is being restarted. The API answers 503 until it has the new worker. */
+static json_t *wait_status(struct ctl *c, bool *out_reached)
+{
+	int64_t began_ms = clock_boot_ms();
+	for (;;) {
+		json_t *o = status(c, out_reached);
+		if (o != NULL || clock_boot_ms() - began_ms >= (*out_reached ? ASK_MS : GONE_MS))
+			return o;
+		interrupt_sleep(c, POLL_MS);
+	}
+}
+
 static const char *text(const json_t *o, const char *key)
 {
 	const char *s = json_string_value(json_object_get(o, key));
@@ -115,13 +127,8 @@ static void upgrade_from(struct ctl *c, const json_t *before)
 /* One of --all: a socket that nobody serves any more belongs to no running agent. */
 static void upgrade_if_there(struct ctl *c)
 {
-	int64_t until_ms = clock_boot_ms() + GONE_MS;
 	bool reached;
-	json_auto_t *before = status(c, &reached);
-	while (!reached && clock_boot_ms() < until_ms) {
-		interrupt_sleep(c, POLL_MS);
-		before = status(c, &reached);
-	}
+	json_auto_t *before = wait_status(c, &reached);
 	if (before != NULL)
 		upgrade_from(c, before);
 	else if (reached)
@@ -138,7 +145,7 @@ void cmd_upgrade(struct ctl *c, const struct args *a)
 		return;
 	}
 	source_socket(c, a->word_count > 0 ? a->words[0] : NULL);
-	json_auto_t *before = status(c, &reached);
+	json_auto_t *before = wait_status(c, &reached);
 	if (before == NULL)
 		fail("The agent at %s does not respond", c->socket);
 	upgrade_from(c, before);

@@ -79,14 +79,15 @@ def test_upgrade_waits_for_a_job(one):
     assert log.index("job ended name=on_reload") < log.index("upgrade: executing")
 
 
-def test_the_old_api_ends_before_it_has_the_answer(work):
+@pytest.mark.parametrize("without_worker", [0, 3])
+def test_the_old_api_ends_before_it_has_the_answer(work, without_worker):
     """It says that it ends. Whether the new program runs, that one tells."""
     os.mkdir(work + "/it.n0")
     answers = [(200, {"supervisor_started_ms": 1, "supervisor_pid": 7}), (503, "the API is shutting down"),
                (200, {"supervisor_started_ms": 2, "supervisor_pid": 7, "upgrade": "done", "name": "n0", "scope": "it"})]
 
     def serve(listener):
-        for code, body in answers:
+        for code, body in [(503, "the worker is restarting")] * without_worker + answers:
             with listener.accept()[0] as c:
                 c.recv(65536)
                 body = body if isinstance(body, str) else json.dumps(body)
