@@ -119,6 +119,6 @@ check "purging takes data, or a file that the user wrote" ls /etc/pgregent/pgreg
 check "purging leaves files of the package" [ "$(ls -d "${files[@]}" 2>/dev/null | wc -l)" -eq 0 ]
 [ "$format" != apt ] || apt-get clean
 left=$(find /etc /usr /var /run /opt -path "$data_home" -prune -o -name '*pgregent*' -print |
-	grep -vE '^/etc/pgregent(/(pgregent|second)\.yml)?$' | sort | paste -sd ' ')
+	grep -vE '^/etc/pgregent(/(pgregent|second)\.yml)?$' | grep -vxFf /debs/earlier-files | sort | paste -sd ' ')
 check "purging leaves $left" [ -z "$left" ]
 finish

@@ -17,7 +17,13 @@ fresh() {
 	if mountpoint -q "$root"; then umount -l "$root" "$dir/changes"; fi
 	mount -t tmpfs tmpfs "$dir/changes" && mkdir "$dir/changes/files" "$dir/changes/work" &&
 		mount -t overlay overlay -o "lowerdir=$base,upperdir=$dir/changes/files,workdir=$dir/changes/work" "$root" &&
-		quiet_installation "$root" && cp -r "$dir/debs" "$root/" && cp tests/deb/*.sh "$root/debs/"
+		quiet_installation "$root" && cp -r "$dir/debs" "$root/" && cp tests/deb/*.sh "$root/debs/" &&
+		note_earlier_files
+}
+
+# A copy of this machine may already have files with our name, such as this source tree. A purge is not expected to remove those.
+note_earlier_files() {
+	(cd "$root" && find etc usr var opt -name '*pgregent*' -printf '/%p\n') >"$root/debs/earlier-files"
 }
 
 # The tree as it is here, in a repository that can be cloned there.
