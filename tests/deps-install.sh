@@ -24,6 +24,10 @@ missing=()
 for p in "${packages[@]}"; do
 	dpkg-query -W -f='${Status}' "$p" 2>/dev/null | grep -q 'ok installed' || missing+=("$p")
 done
+# The guide uses the setting output_plugin_libraries, which older minor versions lack.
+if [ "${1:-}" = --web ] && dpkg --compare-versions "$(dpkg-query -W -f='${Version}' postgresql-15 2>/dev/null)" lt 15.20; then
+	missing+=(postgresql-15)
+fi
 [ ${#missing[@]} -eq 0 ] && exit 0
 if [ "$(id -u)" -ne 0 ]; then
 	echo "missing Debian packages (install them as root): apt-get install ${missing[*]}" >&2

@@ -63,7 +63,7 @@ coverage: deps-install $(if $(FULL),deps-install-web) ## line coverage by folder
 deps-install: ## install the Debian packages that the tests need
 	@tests/deps-install.sh
 # It waits for deps-install, because two runs of apt exclude each other.
-deps-install-web: deps-install ## also a browser, for the tests of the web page
+deps-install-web: deps-install ## also what test-full adds: a browser, Ansible, a current PostgreSQL 15
 	@tests/deps-install.sh --web
 .PHONY: deps-install-web
 

@@ -38,7 +38,7 @@ def test_the_first_pages(work):
 @pytest.mark.root
 def test_the_whole_guide(work):
     assert b"output_plugin_libraries" in pathlib.Path(POSTGRESQL, "bin/postgres").read_bytes(), \
-        "the guide needs Debian's current minor version of PostgreSQL: run apt-get install postgresql-15"
+        "the guide needs Debian's current minor version of PostgreSQL: run make deps-install-web"
     follow(work, guide(), outdated=True, rewrite=os.environ.get("PGREGENT_REWRITE_GUIDE", ""))
 
 
