@@ -26,6 +26,7 @@ $(eval $(call step_test,test_restore_copies,$(BACKUP_A)))
 $(eval $(call step_test,test_backup_stages,$(BACKUP_A)))
 $(eval $(call step_test,test_expiry,$(BACKUP_A)))
 $(eval $(call step_test,test_upgrade_dirs,$(PGUP_A)))
+$(B)/tests/unit/test_coordinator: private LDFLAGS += $(addprefix -Wl$(comma)--wrap=,ask_etcd ask_all)
 
 # CITUS=1: the tests of Citus use the installed extension instead of its double.
 ifdef CITUS

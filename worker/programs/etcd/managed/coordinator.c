@@ -171,7 +171,9 @@ static void change_members(
 	m->two_since_ms = m->voters != 2 ? 0 : m->two_since_ms != 0 ? m->two_since_ms : now_ms;
 	struct vote_plan plan = votes_decide(
 		nodes, count, m->two_since_ms != 0 && now_ms - m->two_since_ms > TWO_VOTERS_MS);
-	if (plan.action != VOTE_NOTHING)
+	/* The members were listed after the registry was read. A node that has moved in between
+	 * looks like one that has left, and etcd has no conditional change of its members. */
+	if (plan.action != VOTE_NOTHING && registry_is_unchanged(n, registry))
 		execute(n, registry->base, plan.action, places[plan.node],
 			json_path_str(member_at(members, places[plan.node]), "ID"));
 }

@@ -158,6 +158,13 @@ bool registry_get(struct node *n, const json_t *known, bool ask_others, struct e
 	return out->base[0] != '\0';
 }
 
+bool registry_is_unchanged(struct node *n, const struct entry *e)
+{
+	char key[KEY_MAX];
+	AUTO(entry) now = { .doc = NULL };
+	return entry_get(n, e->base, registry_key(n, key), &now) && json_equal(now.doc, e->doc);
+}
+
 enum err_code registry_put(struct node *n, const struct entry *e, struct err *err)
 {
 	char key[KEY_MAX];

@@ -46,6 +46,8 @@ json_t *entry_list(struct node *n, const char *base, const char *prefix);
 /* Asks this node's etcd, then those of the nodes in `known`; with ask_others, those in any case.
  * If none responds, asks the members that this node's etcd lists at other addresses. */
 bool registry_get(struct node *n, const json_t *known, bool ask_others, struct entry *out);
+/* Reads the registry again from the same etcd. False also if that does not respond. */
+bool registry_is_unchanged(struct node *n, const struct entry *e);
 MUST_USE enum err_code registry_put(struct node *n, const struct entry *e, struct err *err);
 /* Reads, calls change, and writes if the document differs; again after a conflict, and while the
  * DCS does not respond, for patience_ms. *out is the registry afterwards. */
