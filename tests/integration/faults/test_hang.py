@@ -127,6 +127,7 @@ def test_postmaster_stopped_during_a_liveness_query(cluster):
     finally:
         thawed([pid, pm])
         client.close()
+    wait_until(lambda: not since(n0), 10, "it answers again")
     assert settled(c) is n0
 
 

@@ -95,8 +95,9 @@ def test_priority_failover_loses_no_acknowledged_commit(make):
         wait_until(lambda: probe.missing_on(new) == [], 15, "all acknowledged commits")
     assert probe.overlaps() == []
     assert probe.missing_on(new) == []
-    # The other standby was alive, so the new leader has acknowledged no commit alone (X97).
-    assert "synchronous_standby_names to 0 ()" not in new.proc.text()
+    # The other standby was alive, so the new leader has acknowledged no commit alone (X97). By chance that standby can have received
+    # more WAL than the new leader. It must then be rewound, and commits do not wait for a standby that has diverged.
+    assert "synchronous_standby_names to 0 ()" not in new.proc.text() or "rewind is needed" in other.proc.text()
 
 
 def test_priority_switchover_goes_to_a_voter_only(make):

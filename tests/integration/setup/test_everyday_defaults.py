@@ -8,7 +8,7 @@ import subprocess
 import pytest
 
 from basics.servers import use_installed
-from basics.util import pg_bin, wait_until
+from basics.util import PG_USER, pg_bin, wait_until
 from features.one_address import install_authorities
 from namespaces.machines import PASSWORD, STATE, connect, create_application, machines_on_bridge, three_commands, wait_cluster, wait_ok
 
@@ -161,5 +161,8 @@ def test_pg_cron_and_a_cdc_tool_through_a_failover(work):
         # Nothing could advance that slot on the former leader.
         leader.reboot()
         wait_cluster(machines, "Quorum Standby")
-        wait_until(lambda: leader.sql("SELECT count(*) FROM pg_replication_slots WHERE slot_name = 'forgotten'") == "0", 60, "the slot is dropped")
+        # After a rewind it restarts once more to copy the permanent slot, so a query may fail meanwhile.
+        count = ["setpriv", "--reuid", PG_USER, "psql", "-XAtq", "-h", "/run/postgresql", "-c",
+                 "SELECT count(*) FROM pg_replication_slots WHERE slot_name = 'forgotten'"]
+        wait_until(lambda: leader.run(*count).stdout == "0\n", 60, "the slot is dropped")
         wait_ok(successor)

@@ -48,9 +48,15 @@ class Writers(WriteProbe):
             raise
         return self
 
-    def pipelined(self, name):
+    def pipelined(self, name, last_bytes=None):
+        """The acknowledgements of the pipelined writer. Its log grows to megabytes, so a wait reads only the end."""
+        with open(self.pipes[name].log, "rb") as f:
+            if last_bytes is not None and os.fstat(f.fileno()).st_size > last_bytes:
+                f.seek(-last_bytes, os.SEEK_END)
+                f.readline()
+            text = f.read().decode(errors="replace")
         rows = []
-        for line in self.pipes[name].text().splitlines(keepends=True):
+        for line in text.splitlines(keepends=True):
             words = line.split()
             if len(words) == 4 and line.endswith("\n"):
                 rows.append((float(words[0]), float(words[1]), int(words[2]), int(words[3])))
@@ -61,7 +67,7 @@ class Writers(WriteProbe):
         since = time.monotonic() if since is None else since
 
         def acknowledged():
-            rows = self.acks[m.name][-1:], self.pipelined(m.name)[-1:]
+            rows = self.acks[m.name][-1:], self.pipelined(m.name, last_bytes=4096)[-1:]
             return all(r and r[0][0] >= since for r in rows)
         wait_until(acknowledged, bound, "both writers are acknowledged by " + m.name)
 
