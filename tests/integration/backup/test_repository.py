@@ -177,8 +177,7 @@ def test_a_cause_in_a_warning_of_pgbackrest_is_shown(backups, work):
 
 
 def test_a_year_of_hourly_backups(backups, work):
-    # The worker parses the list in one step, and is restarted after ttl/6 of silence. The sanitizers make that step slow.
-    b = backups(n=1, section={"retention": "400d"}, ttl=30).start()
+    b = backups(n=1, section={"retention": "400d"}).start()
     full = full_backup(b)
     b.back_up("--type", "incr")
     stanza, hours = work + "/repo/backup/it", 365 * 24

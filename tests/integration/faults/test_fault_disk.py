@@ -21,7 +21,7 @@ def make(work):
         c = Cluster(work, n=n, switchover_on_low_wal_space=False, **dcs)
         disk = mount(c.members[0].dir + "/data")
         undo.extend((c.stop, disk.close))
-        # On the disk that can stall, each system call of initdb and of a clone waits for another process. Each can take 40 s.
+        # On the disk that can stall, each system call of initdb waits for another process. That takes 40 s on a busy machine.
         c.bootstrap_bound_s = 180
         return made(c), disk
     yield of

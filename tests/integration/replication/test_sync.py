@@ -87,6 +87,8 @@ def test_priority_failover_loses_no_acknowledged_commit(make):
     wait_status(sync, "/synchronous", 200)
     wait_status(other, "/asynchronous", 200)
     assert other.status("/synchronous")[0] == 503 and sync.status("/asynchronous")[0] == 503
+    # The other standby must not get ahead of the synchronous one: it would need a rewind, and no commit waits for that.
+    freeze(n0.sql(f"SELECT pid FROM pg_stat_replication WHERE application_name = '{other.name}'")[0][0])
     with WriteProbe(c) as probe:
         old, new = node_off_and_back(c, probe)
         assert new.name == voter
@@ -95,9 +97,8 @@ def test_priority_failover_loses_no_acknowledged_commit(make):
         wait_until(lambda: probe.missing_on(new) == [], 15, "all acknowledged commits")
     assert probe.overlaps() == []
     assert probe.missing_on(new) == []
-    # The other standby was alive, so the new leader has acknowledged no commit alone (X97). By chance that standby can have received
-    # more WAL than the new leader. It must then be rewound, and commits do not wait for a standby that has diverged.
-    assert "synchronous_standby_names to 0 ()" not in new.proc.text() or "rewind is needed" in other.proc.text()
+    # The other standby was alive, so the new leader has acknowledged no commit alone (X97).
+    assert "synchronous_standby_names to 0 ()" not in new.proc.text()
 
 
 def test_priority_switchover_goes_to_a_voter_only(make):

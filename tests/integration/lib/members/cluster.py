@@ -199,7 +199,7 @@ class Cluster:
         for m in self.members[len(together):]:
             m.start()
         for m in self.others(first):
-            wait_until(m.streams_from_somebody, self.bootstrap_bound_s, m.name + " streams")
+            wait_until(m.streams_from_somebody, 40, m.name + " streams")
         return self
 
     def leader(self):
