@@ -45,6 +45,13 @@ def test_leave_ends_the_access_of_a_lost_node(work):
         for words, why in ((["node1", "--force"], "node1 is the leader"), (["nosuch", "--force"], "has no node nosuch"),
                            (["node3"], "not confirmed")):
             assert why in second.run("pgregent", "leave", *words).stderr
+        # A node that misses one probe is not down.
+        third.ok("ip", "link", "set", "eth0", "down")
+        with subprocess.Popen(first.inside(["pgregent", "leave", "node2"]), env=first.env, text=True, stdin=subprocess.DEVNULL,
+                              stdout=subprocess.DEVNULL, stderr=subprocess.PIPE) as leave:
+            assert "for node3 to respond" in leave.stderr.readline()
+            third.ok("ip", "link", "set", "eth0", "up")
+            assert "not confirmed" in leave.communicate(timeout=60)[1]
         # The machine returns without its agent, and opens a session with its old keys.
         third.power_off()
         third.power_on()

@@ -75,20 +75,40 @@ static struct probed_nodes probe_nodes(struct setup *s, const json_t *registry)
 }
 
 /* Returns a node that is down, if the others cannot do without the one that leaves. */
-static const char *needs_first(struct setup *s, const json_t *registry, const char *leaving)
+static const char *missing_voter(const struct probed_nodes *p, const char *leaving)
 {
-	struct probed_nodes p = probe_nodes(s, registry);
 	const char *down = NULL;
 	unsigned running = 0;
-	for (unsigned i = 0; i < p.count; i++) {
-		if (str_eq(p.names[i], leaving) && p.states[i] != STATE_RUNS)
+	for (unsigned i = 0; i < p->count; i++) {
+		if (str_eq(p->names[i], leaving) && p->states[i] != STATE_RUNS)
 			return NULL;
-		if (p.states[i] == STATE_SILENT)
-			down = p.names[i];
+		if (p->states[i] == STATE_SILENT)
+			down = p->names[i];
 		else
-			running += !str_eq(p.names[i], leaving);
+			running += !str_eq(p->names[i], leaving);
 	}
-	return 2 * running > p.count - 1 ? NULL : down;
+	return 2 * running > p->count - 1 ? NULL : down;
+}
+
+/* One probe can time out on a busy machine, or meet a restart of etcd. So a node counts as down
+ * only if it responds to no probe for DOWN_MS. */
+static const char *needs_first(struct setup *s, const json_t *registry, const char *leaving)
+{
+	struct wait w = wait_begin(DOWN_MS, POLL_MS);
+	struct probed_nodes seen = probe_nodes(s, registry);
+	const char *down = missing_voter(&seen, leaving);
+	if (down != NULL)
+		fprintf(stderr, "Waiting up to %d s for %s to respond...\n", DOWN_MS / 1000, down);
+	while (down != NULL && wait_more(&w)) {
+		alive_say(ALIVE_S);
+		struct probed_nodes now = probe_nodes(s, registry);
+		for (unsigned i = 0; i < seen.count; i++) {
+			if (seen.states[i] == STATE_SILENT)
+				seen.states[i] = now.states[i];
+		}
+		down = missing_voter(&seen, leaving);
+	}
+	return down;
 }
 
 static enum err_code check_leave(
