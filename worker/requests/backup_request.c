@@ -53,6 +53,12 @@ static void on_answered(struct host *h, const struct host_reply *r, void *arg)
 	p->rq->backup_questions--;
 	restore_look_again(p->rq->server);
 	turn_want(p->rq->g, "restore");
+	AUTO(buf) text = BUF_INIT(LIMIT_API_ANSWER);
+	if (p->on_success == NULL &&
+		backup_long_response(p->rq->server, r->data, r->data_len, &text)) {
+		requests_answer(p->rq, p->id, 200, API_JSON, buf_str(&text));
+		return;
+	}
 	json_t *doc = backup_response(p->rq->server, r->data, r->data_len, r->text);
 	if (p->on_success != NULL && str_eq(json_path_str(doc, "outcome"), "ok"))
 		p->on_success(p->rq->server);

@@ -79,8 +79,10 @@ static const char *response_text(const struct job *j)
 	struct path name = path_of("response-%d.json", (int)getpid());
 	if (runfile_write(dir, name.s, text, strlen(text), &err) != ERR_OK)
 		fail("could not write the response: %s", err.text);
-	return json_compact(json_pack("{s:s,s:s,s:s}", "outcome", "failed", "error",
-		"the response is too long", "response_file", name.s));
+	/* The worker has to mask secrets in an error, and can pass on any other response unread. */
+	return json_compact(json_pack("{s:s,s:s,s:s,s:b}", "outcome", "failed", "error",
+		"the response is too long", "response_file", name.s, "response_ok",
+		json_path_or_empty(j->response, "error")[0] == '\0'));
 }
 
 void step_respond(const char *outcome, const char *error)

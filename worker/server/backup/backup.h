@@ -164,6 +164,10 @@ uint64_t backup_job_with_grace(struct server *srv, const char *step, const struc
 /* Parses a job's output as JSON, and masks secrets in its "error". Returns a new reference. */
 json_t *backup_response(
 	const struct server *srv, const char *output, size_t len, const char *errors);
+/* Reads a long response that has no error as JSON text, or returns false for any other.
+ * Parsing a list of thousands of backups would delay the renewal of the leader key. */
+bool backup_long_response(
+	const struct server *srv, const char *output, size_t len, struct buf *out);
 
 /* backup.c */
 struct backup *backup_new(struct server *srv); /* NULL = no memory */

@@ -343,24 +343,36 @@ uint64_t backup_job(struct server *srv, const char *step, const struct restore *
 	return backup_job_with_grace(srv, step, restore, options, GRACE_MS, fn, arg);
 }
 
-/* If doc names a "response_file", frees doc and returns that file's JSON. Otherwise returns doc. */
-static json_t *whole_response(const struct server *srv, json_t *doc)
+/* Reads and deletes the file that doc names as its "response_file". False if there is none. */
+static bool take_response_file(const struct server *srv, const json_t *doc, struct buf *out)
 {
-	AUTO(buf) text = BUF_INIT(LIMIT_API_ANSWER);
 	const char *name = json_path_text(doc, "response_file"), *dir = srv->g->welcome.runtime_dir;
 	char path[LIMIT_PATH];
 	struct err err = ERR_INIT;
 	if (name == NULL || strchr(name, '/') != NULL)
-		return doc;
-	json_t *whole = runfile_read(dir, name, &text, &err) == ERR_OK
-				? json_read(buf_str(&text), text.len, &err)
-				: NULL;
+		return false;
+	bool ok = runfile_read(dir, name, out, &err) == ERR_OK;
 	if (str_format(path, sizeof(path), "%s/%s", dir, name))
 		unlink(path);
+	return ok;
+}
+
+/* If doc names a "response_file", frees doc and returns that file's JSON. Otherwise returns doc. */
+static json_t *whole_response(const struct server *srv, json_t *doc)
+{
+	AUTO(buf) text = BUF_INIT(LIMIT_API_ANSWER);
+	json_t *whole = take_response_file(srv, doc, &text) ? json_read_str(buf_str(&text)) : NULL;
 	if (whole == NULL)
 		return doc;
 	json_decref(doc);
 	return whole;
+}
+
+bool backup_long_response(const struct server *srv, const char *output, size_t len, struct buf *out)
+{
+	json_auto_t *doc = step_response("pgregent-backup", output, len, "");
+	return json_is_true(json_object_get(doc, "response_ok")) &&
+	       take_response_file(srv, doc, out);
 }
 
 json_t *backup_response(
