@@ -204,6 +204,12 @@ struct cluster {
 			       is current) */
 };
 
+/* Whether a name that is not among the members may still have a key. */
+static inline bool cluster_has_too_many_members(const struct cluster *c)
+{
+	return c->members_omitted > 0 && c->member_count == LIMIT_MEMBERS;
+}
+
 static inline bool cluster_unlocked(const struct cluster *c)
 {
 	return !c->leader_present || c->leader[0] == '\0';

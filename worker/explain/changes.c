@@ -42,7 +42,8 @@ static void member_changes(struct explain *ex, const struct cluster *c, bool fir
 			json_object_set_nocheck(ex->seen.members, name, json_true()) == 0 && !first)
 			event(ex->g, EVENT_MEMBER_JOINED, .member = name);
 	}
-	if (json_object_size(ex->seen.members) == c->member_count)
+	if (json_object_size(ex->seen.members) == c->member_count ||
+		cluster_has_too_many_members(c))
 		return;
 	json_object_foreach_safe(ex->seen.members, next, name, value)
 	{

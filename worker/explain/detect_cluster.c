@@ -109,6 +109,8 @@ static void detect_missing_members(struct explain *ex)
 {
 	const struct cluster *c = ex->store->c;
 	char present[LIMIT_MEMBERS][LIMIT_SLOT_NAME];
+	if (cluster_has_too_many_members(c))
+		return;
 	for (unsigned i = 0; i < c->member_count; i++)
 		str_slot_name(c->members[i].name, present[i]);
 	for (unsigned k = 0; k < c->retain_count; k++) {

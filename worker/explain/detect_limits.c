@@ -14,9 +14,8 @@ static void detect_sizes(struct explain *ex)
 		int64_t count, limit;
 		const char *effect;
 	} limits[] = {
-		{ c->members_omitted > 0 && c->member_count == LIMIT_MEMBERS,
-			"member keys in the DCS", c->member_count + c->members_omitted,
-			LIMIT_MEMBERS,
+		{ cluster_has_too_many_members(c), "member keys in the DCS",
+			c->member_count + c->members_omitted, LIMIT_MEMBERS,
 			"further members are ignored, and no unknown slot is dropped" },
 		{ set->permanent_omitted > 0, "entries of the setting slots",
 			set->permanent_count + set->permanent_omitted, LIMIT_PERMANENT_SLOTS,

@@ -280,7 +280,7 @@ static char *leader_seen(const struct kube *k, const json_t *doc, bool mine, cha
 
 struct rows {
 	struct dcs_kv *kvs;
-	unsigned count;
+	unsigned count, tried; /* tried also counts the keys that have no value */
 	int64_t asked;
 	bool news;
 };
@@ -291,8 +291,11 @@ static void add(struct kube *k, struct rows *r, const char *key, const struct ku
 	char *value = kube_value(o->doc, key);
 	if (leader)
 		value = leader_seen(k, o->doc, mine, value);
-	int64_t version = versions_seen(
-		&k->versions, r->asked, key, kube_stamp(o->doc, o->version, key, value));
+	/* The table of versions has no room for further pods. No write depends on their version. */
+	int64_t version = r->tried++ < ARRAY_LEN(keys) + LIMIT_MEMBERS
+				  ? versions_seen(&k->versions, r->asked, key,
+					    kube_stamp(o->doc, o->version, key, value))
+				  : 1;
 	if (value == NULL)
 		return;
 	struct dcs_kv *kv = &r->kvs[r->count++];
@@ -316,7 +319,7 @@ static struct rows rows_of(struct kube *k)
 	INVARIANT(r.kvs != NULL);
 	for (unsigned i = 0; i < ARRAY_LEN(keys); i++)
 		add(k, &r, keys[i], &k->kinds[kube_slot_of(keys[i])]);
-	for (unsigned i = 0; i < k->pod_count && i < LIMIT_MEMBERS; i++) {
+	for (unsigned i = 0; i < k->pod_count; i++) {
 		char key[KUBE_NAME + 16];
 		if (str_format(key, LIMIT_NAME + 16, "members/%s", k->pods[i].name))
 			add(k, &r, key, &k->pods[i]);

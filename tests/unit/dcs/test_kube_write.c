@@ -260,6 +260,25 @@ static void closed_with_an_answer_on_its_way(void **state)
 	assert_int_equal(set_up(state), 0);
 }
 
+static void the_leader_is_among_too_many_pods(void **state)
+{
+	struct kube *k = *state;
+	char name[16];
+	for (unsigned i = 0; i < LIMIT_MEMBERS + 50; i++) {
+		snprintf(name, sizeof(name), "m%03u", i);
+		know(k, true,
+			json_pack("{s:{s:s,s:s,s:{s:s}}}", "metadata", "name", name,
+				"resourceVersion", "1", "annotations", "status", "{}"));
+	}
+	know(k, false, leader("1", name, "L0", "then"));
+	struct cluster *first = kube_cluster(k, 0), *again = kube_cluster(k, 0);
+	assert_non_null(cluster_leader_peek(again));
+	assert_int_equal(again->members_omitted, 50);
+	assert_int_equal(again->leader_version, first->leader_version);
+	cluster_free(first);
+	cluster_free(again);
+}
+
 #define T(fn) cmocka_unit_test_setup_teardown(fn, set_up, tear_down)
 
 int main(void)
@@ -271,6 +290,7 @@ int main(void)
 		T(a_lease_that_is_not_listed_any_more),
 		T(labels_that_do_not_stay),
 		T(another_pod_of_my_name),
+		T(the_leader_is_among_too_many_pods),
 		T(a_new_object_has_no_empty_notes),
 		T(closed_with_an_answer_on_its_way),
 	};

@@ -651,6 +651,38 @@ static void test_prepromote(void **state)
 	expect_before_promotion(candidate(SYNC_QUORUM, "b", 0, "c", ""), 2, "b,c", "b,c", 0);
 }
 
+/* Replaces the members but the first two by as many others as the limit allows. */
+static void fill_with_members(struct fx *f)
+{
+	static struct member members[LIMIT_MEMBERS];
+	for (unsigned i = 0; i < LIMIT_MEMBERS; i++) {
+		members[i] = f->members[i > 0];
+		if (i > 1)
+			snprintf(members[i].name, LIMIT_NAME, "m%03u", i);
+	}
+	f->c.members = members;
+	f->c.member_count = LIMIT_MEMBERS;
+}
+
+/* The key of c has expired, and another member has taken its place in the list. */
+static void test_most_members_and_a_lost_one(void **state)
+{
+	(void)state;
+	struct fx *f = leader(SYNC_PRIORITY);
+	sender(f, "b", 1000);
+	sender(f, "c", 1001);
+	assert_true(settle(f, 10));
+	expect(f, "1 (c)", "a", 0, "c");
+	fill_with_members(f);
+	f->sql.walsender_count = 1;
+	assert_true(settle(f, 10));
+	expect(f, "1 (b)", "a", 0, "b");
+	free(f);
+	f = candidate(SYNC_QUORUM, "c", 1, "a", "b");
+	fill_with_members(f);
+	expect_before_promotion(f, 1, "b,c", "b,c", 1);
+}
+
 static void test_prepromote_refused(void **state)
 {
 	(void)state;
@@ -934,6 +966,7 @@ int main(void)
 		cmocka_unit_test(test_quorum_machine),
 		cmocka_unit_test(test_priority_to_quorum),
 		cmocka_unit_test(test_prepromote),
+		cmocka_unit_test(test_most_members_and_a_lost_one),
 		cmocka_unit_test(test_prepromote_refused),
 		cmocka_unit_test(test_race),
 		cmocka_unit_test(test_own_unrecorded_timeline),

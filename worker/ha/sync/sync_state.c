@@ -273,6 +273,7 @@ static unsigned candidates_read(const struct step *s, const struct sync_state *s
 		const struct pg_walsender *w = &s->v->sql->walsenders[i];
 		struct candidate c = { member_of_sender(s, w), w, sender_lsn(s, w), false };
 		if (!may_be_sync(s, c.member) || c.lsn == 0 || should_cascade(s, c.member) ||
+			name_bit(st, c.member->name) < 0 ||
 			qset_has(&st->impersonated, name_bit(st, c.member->name)))
 			continue;
 		c.voter = key_names(key, c.member->name);
@@ -541,6 +542,40 @@ static void drop_names_beyond_limit(struct sync_state *st)
 		ssn_to_wildcard(&st->ssn);
 }
 
+static bool has_walsender(const struct step *s, const struct member *m)
+{
+	for (unsigned i = 0; i < s->v->sql->walsender_count; i++) {
+		if (sender_is(s, &s->v->sql->walsenders[i], m->name))
+			return true;
+	}
+	return false;
+}
+
+/* Any subset of the names must fit into one ha_action and into /sync. The members that already
+ * take part come first, so that those which only could become synchronous never keep a failed
+ * standby from being removed. One place stays free for SSN_PLACEHOLDER. */
+static bool collect_names(const struct step *s, struct sync_state *st, const struct sync_key *key)
+{
+	const struct cluster *c = s->c;
+	bool fits = name_insert(st, s->v->name);
+	for (unsigned i = 0; fits && i < key->voter_count; i++)
+		fits = name_insert(st, key->voters[i]);
+	if (fits && key->leader[0] != '\0')
+		fits = name_insert(st, key->leader);
+	for (unsigned i = 0; fits && i < st->ssn.count; i++) {
+		if (sync_member_named(s, st->ssn.names[i]) != NULL)
+			fits = name_insert(st, st->ssn.names[i]);
+	}
+	for (unsigned i = 0; fits && i < c->member_count; i++) {
+		if (st->name_count < LIMIT_SYNC_NAMES - 1 && has_walsender(s, &c->members[i]))
+			fits = name_insert(st, c->members[i].name);
+	}
+	drop_names_beyond_limit(st);
+	for (unsigned i = 0; fits && i < st->ssn.count; i++)
+		fits = name_insert(st, st->ssn.names[i]);
+	return fits && st->name_count <= LIMIT_SYNC_NAMES;
+}
+
 bool sync_state_read(struct step *s, struct sync_state *st)
 {
 	memset(st, 0, sizeof(*st));
@@ -549,18 +584,7 @@ bool sync_state_read(struct step *s, struct sync_state *st)
 		plan_note(s, HA_LOG_WARNING, "Unparsable synchronous_standby_names value '%s'",
 			s->v->sql->synchronous_standby_names);
 	ssn_to_members(s, &st->ssn);
-	bool fits = name_insert(st, s->v->name);
-	for (unsigned i = 0; fits && i < s->c->member_count; i++)
-		fits = name_insert(st, s->c->members[i].name);
-	for (unsigned i = 0; fits && i < key.voter_count; i++)
-		fits = name_insert(st, key.voters[i]);
-	drop_names_beyond_limit(st);
-	for (unsigned i = 0; fits && i < st->ssn.count; i++)
-		fits = name_insert(st, st->ssn.names[i]);
-	if (fits && key.leader[0] != '\0')
-		fits = name_insert(st, key.leader);
-	/* Any subset of these names must fit into one ha_action and into /sync. */
-	if (!fits || st->name_count > LIMIT_SYNC_NAMES)
+	if (!collect_names(s, st, &key))
 		return false;
 	st->me = name_bit(st, s->v->name);
 	st->leader = key.leader[0] != '\0' ? name_bit(st, key.leader) : -1;
