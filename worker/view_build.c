@@ -12,6 +12,7 @@
 #include "worker/server/health/repair.h"
 #include "worker/server/installed.h"
 #include "worker/server/health/service_checks.h"
+#include "worker/server/observe.h"
 #include "worker/server/rebuild.h"
 #include "worker/server/slots/slots.h"
 #include "worker/server/task/task.h"
@@ -138,6 +139,7 @@ void view_build(struct worker *w)
 	v->pg_upgrade = *pgu_facts_peek(srv);
 	v->restore = *restore_facts_peek(srv);
 	view_pg(srv, v);
+	v->startup_cpu_ms = observe_startup_cpu_ms(srv);
 	v->service.lacks_vip = vip_needs_other_leader(&w->vip);
 	v->rebuild_obstacle = rebuild_obstacle(srv);
 	v->never_managed = w->config.never_managed;

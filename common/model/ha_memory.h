@@ -183,12 +183,13 @@ struct ha_promote_memory {
 	/* This member holds the leader key, and its PostgreSQL was still in recovery when it was
 	 * last queried. */
 	bool promotion_seen;
-	/* The next four fields track a promotion that was signalled and has not finished (G4,
+	/* The next five fields track a promotion that was signalled and has not finished (G4,
 	 * X95). */
 	uint64_t generation; /* the postmaster being promoted; 0 = none */
 	int64_t since_wall_us;
 	uint64_t replay_lsn;
-	int64_t replayed_ms; /* when replay_lsn last changed */
+	int64_t startup_cpu_ms;
+	int64_t replayed_ms; /* when replay_lsn or startup_cpu_ms last changed */
 	/* The end of this standby's WAL, as last seen while it held the leader key; 0 = not
 	 * known. */
 	uint64_t end_lsn, end_generation;

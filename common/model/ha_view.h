@@ -160,6 +160,7 @@ struct ha_view {
 	uint64_t generation; /* of the postmaster */
 	int64_t proc_started_at_ms;
 	bool promote_sent;	    /* to this generation */
+	int64_t startup_cpu_ms;	    /* of the startup process in a promotion; 0 = not known */
 	enum exit_class exit_class; /* of the last postmaster that ended */
 	enum pg_role role;	    /* in-memory role: kept by worker/server */
 	enum pg_state state;	    /* in-memory state word; running/starting/crashed/... */

@@ -127,6 +127,30 @@ bool process_waits_for_disk(pid_t pid)
 	return read_stat(pid, &state, &us) && state == 'D';
 }
 
+bool process_is_startup(pid_t pid)
+{
+	char title[256];
+	if (process_waits_for_disk(pid) || !process_read(pid, "cmdline", title, sizeof(title)))
+		return false;
+	/* The name of the cluster comes first, and may be any text. */
+	const char *kind = strrchr(title, ':');
+	return kind != NULL && str_starts(kind, ": startup");
+}
+
+int64_t process_cpu_ms(pid_t parent, pid_t child)
+{
+	char buf[1024];
+	int found = 0;
+	long long ticks[4];
+	const char *p = stat_peek(child, buf, sizeof(buf));
+	if (p == NULL ||
+		sscanf(p, ") %*c %d %*d %*d %*d %*d %*u %*u %*u %*u %*u %lld %lld %lld %lld",
+			&found, &ticks[0], &ticks[1], &ticks[2], &ticks[3]) != 5 ||
+		found != parent)
+		return 0;
+	return (ticks[0] + ticks[1] + ticks[2] + ticks[3]) * 1000 / sysconf(_SC_CLK_TCK);
+}
+
 bool process_signal_child(pid_t parent, pid_t child, int signo)
 {
 	char buf[1024];

@@ -21,5 +21,10 @@ bool process_each_child(pid_t parent, void (*fn)(pid_t child, void *arg), void *
 /* The start of a file in /proc/PID, with a zero after it. */
 bool process_read(pid_t pid, const char *file, char *buf, size_t size);
 bool process_waits_for_disk(pid_t pid);
+/* Whether this child of a postmaster is its startup process. False while the process waits for the
+ * disk, because reading its title could then block. */
+bool process_is_startup(pid_t pid);
+/* The CPU time of a process and of its children that have ended. 0 if it is no child of parent. */
+int64_t process_cpu_ms(pid_t parent, pid_t child);
 /* Fails with ESRCH when that process has exited or is no child of the parent. */
 bool process_signal_child(pid_t parent, pid_t child, int signo);

@@ -10,6 +10,7 @@
 #include "common/core/str.h"
 #include "common/core/ipc/files_msgs.h"
 #include "worker/postgres/operations/lifecycle/control.h"
+#include "worker/postgres/process_state.h"
 #include "worker/server/cluster_ops/pg_upgrade.h"
 #include "worker/server/health/disk_watch.h"
 #include "worker/server/errand.h"
@@ -287,6 +288,25 @@ static void follow_promotion(struct server *srv)
 		turn_want(srv->g, "promotion ended");
 }
 
+static void find_startup(pid_t child, void *arg)
+{
+	struct server *srv = arg;
+	if (srv->startup_pid == 0 && process_is_startup(child))
+		srv->startup_pid = child;
+}
+
+int64_t observe_startup_cpu_ms(struct server *srv)
+{
+	pid_t postmaster = srv->host.pg.pid;
+	if (!srv->host.pg.promote_sent || !srv->probe.facts.in_recovery)
+		return 0;
+	if (process_cpu_ms(postmaster, srv->startup_pid) == 0) {
+		srv->startup_pid = 0;
+		process_each_child(postmaster, find_startup, srv);
+	}
+	return process_cpu_ms(postmaster, srv->startup_pid);
+}
+
 static void on_probe(struct probe *p, void *arg)
 {
 	struct server *srv = arg;
@@ -332,6 +352,7 @@ static void on_pg(struct host *h, void *arg)
 	if (e->generation != srv->seen_generation) {
 		srv->seen_generation = e->generation;
 		errand_new_server(srv);
+		srv->promotion_lasts = false;
 		srv->next_history_tli = 0; /* a rewind may have removed the history file */
 		/* If a task started this postmaster, that task sets the role and state. Otherwise
 		 * take_over() sets them. No task started the postmaster if the supervisor adopted

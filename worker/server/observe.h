@@ -20,6 +20,8 @@ void observe_shut_down(struct server *srv, const struct pg_files *f);
 void observe_files_new(struct server *srv);
 /* Records that a task has started or promoted this postmaster, so its role is known. */
 void observe_known(struct server *srv);
+/* During a promotion, the CPU time of the startup process and its restore_command; otherwise 0. */
+int64_t observe_startup_cpu_ms(struct server *srv);
 void observe_mark_cleared(struct server *srv);
 /* The timeline to report beside the LSN. It is 0, for unknown, while a standby may have moved on to
  * a later timeline of the cluster, because the pair would then look like diverged WAL. */

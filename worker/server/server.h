@@ -66,6 +66,7 @@ struct server {
 	struct pg_files files;
 	char system_id[32];
 	bool promotion_lasts; /* the promote task has ended, but PostgreSQL is still in recovery */
+	pid_t startup_pid;    /* the startup process during a promotion; 0 = not found */
 	struct loop_timer promotion_timer, proof_timer;
 	struct {
 		uint64_t generation; /* of the postmaster that rejects connections; 0 = none */

@@ -8,12 +8,17 @@ import pytest
 
 from failures.blocking_archive import ArchiveMember
 from members.cluster import Cluster
-from basics.util import wait_until
+from basics.util import give_to_pg_user, wait_until
 
 
 class EndCommandMember(ArchiveMember):
     """PostgreSQL runs this command when it has already begun the new timeline."""
     setting, command = "recovery_end_command", "while [ -e {block} ]; do sleep 0.1; done"
+
+
+class BusyArchiveMember(ArchiveMember):
+    """While the file `block` exists, its restore_command computes for 0.1 s, and adds a line to that file."""
+    command = "[ -e {block} ] && echo %f >>{block} && timeout 0.1 sh -c 'while :; do :; done'; exit 1"
 
 
 def lose_the_leader(c):
@@ -49,6 +54,33 @@ def test_a_stuck_promotion_gives_way(work, member, dcs):
         assert "could not finish the promotion" in n1.proc.text()
         os.remove(n1.block)
         wait_until(n1.streams_from_somebody, 40, "n1 streams")
+    finally:
+        c.stop()
+
+
+def test_a_promotion_with_many_prepared_transactions_is_not_abandoned(work):
+    """PostgreSQL fetches the timeline history once for each of them, and replays no WAL meanwhile."""
+    c = Cluster(work, member=BusyArchiveMember, postgresql={"parameters": {"max_prepared_transactions": 150}})
+    try:
+        c.start()
+        n0, n1, n2 = c.members
+        c.wait_followed(n0)
+        assert n0.status("/switchover", "POST", {"leader": "n0", "candidate": "n2"}, 60)[0] == 200
+        c.wait_followed(n2)
+        n2.sql("CREATE TABLE t (v int)")
+        for i in range(150):
+            n2.sql("BEGIN; INSERT INTO t VALUES (1); PREPARE TRANSACTION 'p%d'" % i)
+        n2.sql("INSERT INTO t VALUES (2)")
+        for m in (n0, n1):
+            wait_until(lambda: m.try_sql("SELECT v FROM t") == [(2,)], 20, m.name + " has the row")
+        open(n1.block, "w").close()
+        give_to_pg_user(n1.block)
+        n2.kill_all()
+        c.store.delete("leader")
+        assert c.wait_leader(90, but=n2) is n1 and "could not finish the promotion" not in n1.proc.text()
+        with open(n1.block) as f:
+            assert f.read().count("00000002.history") >= 150
+        assert n1.sql("SELECT count(*) FROM pg_prepared_xacts") == [(150,)]
     finally:
         c.stop()
 

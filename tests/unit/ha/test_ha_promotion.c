@@ -19,6 +19,7 @@ static struct fx *stalled(void)
 	assert_string_equal(f->plan.rule, "G4");
 	assert_true(f->plan.waits);
 	f->v.now_ms += f->set.ttl_ms / 2;
+	f->v.startup_cpu_ms += 10; /* a process that waits uses a little */
 	fx_lock(f, LOCK_HELD);
 	return f;
 }
@@ -77,7 +78,7 @@ static void test_a_failed_query_does_not_end_the_promotion(void **state)
 static void test_goes_on(void **state)
 {
 	(void)state;
-	for (int i = 0; i < 6; i++) {
+	for (int i = 0; i < 7; i++) {
 		struct fx *f = stalled();
 		switch (i) {
 		case 0: f->sql.replay_lsn--; break; /* any change of it is progress */
@@ -85,6 +86,7 @@ static void test_goes_on(void **state)
 		case 2: f->peers[0].timeline++; break;
 		case 3: f->peers[0].nofailover = true; break;
 		case 4: f->peers[0].answered = false; break;
+		case 5: f->v.startup_cpu_ms += 50; break;
 		default: f->sql.wal_end_unknown = true;
 		}
 		fx_run(f);

@@ -4,6 +4,7 @@
 #include "worker/ha/sync/sync.h"
 
 #define STALLED_MIN_MS 3000
+#define BUSY_CPU_MS    50 /* far more than a startup process uses while it waits */
 /* How long standbys get to catch up before a promotion is tried again. It is longer than a
  * walreceiver's pause between two connection attempts. */
 #define CATCH_UP_MS 8000
@@ -58,15 +59,20 @@ void promotion_remember(struct step *s)
 		p->generation = v->generation;
 		p->replayed_ms = v->now_ms;
 		p->since_wall_us = v->wall_us;
+		p->startup_cpu_ms = v->startup_cpu_ms;
 	}
-	if (p->replay_lsn != v->sql->replay_lsn) {
+	/* One WAL record can take long, and any other member would need as long. At a shutdown
+	 * checkpoint, PostgreSQL runs restore_command for each prepared transaction. */
+	if (p->replay_lsn != v->sql->replay_lsn ||
+		v->startup_cpu_ms - p->startup_cpu_ms >= BUSY_CPU_MS) {
 		p->replay_lsn = v->sql->replay_lsn;
+		p->startup_cpu_ms = v->startup_cpu_ms;
 		p->replayed_ms = v->now_ms;
 	}
 }
 
-/* Returns the time at which the promotion counts as stalled. The limit is 2/5 of ttl without WAL
- * replay, so that another member can accept writes within ttl/2. The limit doubles each time this
+/* Returns the time at which the promotion counts as stalled. The limit is 2/5 of ttl without
+ * progress, so that another member can accept writes within ttl/2. The limit doubles each time this
  * member steps down because it cannot serve. */
 static int64_t stalled_at_ms(const struct step *s)
 {

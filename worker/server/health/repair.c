@@ -161,16 +161,11 @@ static void take_child(pid_t child, void *out)
 	*(pid_t *)out = child;
 }
 
-/* If `pid` is the startup process, stores the PID of its child, which can only be restore_command.
- * A process that waits for the disk is skipped, because reading its title could block. */
+/* If `pid` is the startup process, stores the PID of its child, which must be restore_command. */
 static void find_restore_command(pid_t pid, void *out)
 {
-	char title[256];
 	pid_t child = 0;
-	if (process_each_child(pid, take_child, &child) && child != 0 &&
-		!process_waits_for_disk(pid) &&
-		process_read(pid, "cmdline", title, sizeof(title)) &&
-		strstr(title, ": startup") != NULL)
+	if (process_each_child(pid, take_child, &child) && child != 0 && process_is_startup(pid))
 		*(pid_t *)out = child;
 }
 
