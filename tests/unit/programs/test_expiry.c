@@ -142,8 +142,21 @@ static void test_rows(void **state)
 	}
 }
 
+static void test_the_longest_history_file_is_read(void **state)
+{
+	static struct lineage l;
+	AUTO(buf) text = BUF_INIT(LIMIT_HISTORY_TEXT);
+	unsigned rows_written = 0;
+	(void)state;
+	while (text.len < LIMIT_HISTORY_TEXT - 64)
+		buf_addf(&text, "%u\t0/3000000\tno recovery target specified\n", ++rows_written);
+	lineage_parse(buf_str(&text), rows_written + 1, &l);
+	assert_int_equal(l.count, rows_written);
+}
+
 int main(void)
 {
-	const struct CMUnitTest tests[] = { cmocka_unit_test(test_rows) };
+	const struct CMUnitTest tests[] = { cmocka_unit_test(test_rows),
+		cmocka_unit_test(test_the_longest_history_file_is_read) };
 	return cmocka_run_group_tests(tests, rig_begin, rig_end);
 }

@@ -10,7 +10,7 @@
 #include "worker/programs/step/step.h"
 
 #define OUTSIDE_PREFIX "pgregent."
-#define LINEAGE_MAX    4096
+#define LINEAGE_MAX    (LIMIT_HISTORY_TEXT / 32) /* PostgreSQL writes longer rows */
 #define DB_IDS_MAX     8
 #define ASK_S	       120 /* for a question to the repository */
 #define WHOLE_SEGMENT  "^[0-9A-F]{24}-[0-9a-f]{40}(\\.[a-z0-9]+)?$"

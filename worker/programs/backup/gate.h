@@ -5,7 +5,7 @@
 #include "common/model/archive_gate.h"
 #include "worker/programs/backup/backup.h"
 
-#define HISTORY_FILE_MAX (LINEAGE_MAX * 256)
+#define HISTORY_FILE_MAX LIMIT_HISTORY_TEXT
 
 struct gate {
 	struct leader_history history; /* borrows from .doc and .file */
