@@ -1,4 +1,6 @@
 /* Conditions of disk space and replication slots. Worker process. */
+#include <stdio.h>
+
 #include "worker/explain/explain.h"
 #include "worker/ha/slots/slot_budget.h"
 #include "worker/server/slots/slot_records.h"
@@ -54,11 +56,19 @@ static void detect_slots(struct explain *ex)
 static void detect_lost_slots(struct explain *ex)
 {
 	const struct slot_record *lost;
+	char total[64] = "", reason[FIELD_TEXT_BYTES];
+	unsigned count = 0;
+	for (unsigned at = 0; slot_records_next_lost(ex->server, &at) != NULL;)
+		count++;
+	/* Only a few are reported, and pg_replication_slots does not show the others. */
+	if (count > CONDITIONS_PER_ENTRY)
+		snprintf(total, sizeof(total), " (one of %u lost slots)", count);
 	for (unsigned at = 0; (lost = slot_records_next_lost(ex->server, &at)) != NULL;) {
 		const struct permanent_slot *p = settings_permanent_peek(&ex->g->set, lost->name);
+		snprintf(
+			reason, sizeof(reason), "%s%s", slot_loss_cause(lost, ex->store->c), total);
 		condition_holds(&ex->conditions, CONDITION_SLOT_LOST, .slot = lost->name,
-			.setting = p != NULL ? p->plugin : NULL,
-			.reason = slot_loss_cause(lost, ex->store->c));
+			.setting = p != NULL ? p->plugin : NULL, .reason = reason);
 	}
 }
 

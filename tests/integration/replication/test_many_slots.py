@@ -146,6 +146,8 @@ def test_many_logical_slots_survive_a_switchover_and_lost_ones_stay_lost(cluster
     op.finds("slot_lost", n1, "slot late was lost in a change of leader", "new snapshot")
     wait_until(lambda: len(c.store.json("status")["logical_slots"]["*"]) == 2, BOUND, "the loss is stored")
     assert names(n1) == {"n0", *wanted}
+    n1.sql("SELECT count(pg_drop_replication_slot('s' || i)) FROM generate_series(1, 20) i")
+    op.finds("slot_lost", n1, r"slot late was lost .*\(one of 21 lost slots\)", "new snapshot")
 
 
 def test_odd_names_cost_nothing_else(cluster):
