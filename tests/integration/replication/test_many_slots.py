@@ -123,7 +123,7 @@ def test_many_logical_slots_survive_a_switchover_and_lost_ones_stay_lost(cluster
     count = 300
     wanted = {"s%d" % i: {"database": "postgres", "plugin": PLUGIN} for i in range(count - 1)}
     wanted["null"] = wanted["s0"]
-    c = cluster(2, {"max_replication_slots": count + 10}).start()
+    c = cluster(2, {"max_replication_slots": count + 20}).start()
     n0, n1 = c.members
     patch(n0, slots={"a_failing_one": {"database": "absent", "plugin": PLUGIN}, **wanted})
     wait_until(lambda: names(n0) == {"n1", *wanted}, BOUND, "a slot that cannot be created holds up no other", 1)
@@ -134,20 +134,19 @@ def test_many_logical_slots_survive_a_switchover_and_lost_ones_stay_lost(cluster
     assert 1 <= len(re.findall("task copy.* begins", n1.proc.text())) <= 3, "each copy restarts n1"
     assert len(json.dumps(c.store.json("status")["logical_slots"])) < 200, "healthy slots share one record"
 
-    # A paused replay keeps n1 from restarting to copy the new slot.
+    # A paused replay keeps n1 from restarting to copy the new slots.
     n1.sql("SELECT pg_wal_replay_pause()")
-    patch(n0, slots={"late": wanted["s0"]})
-    wait_until(lambda: "late" in c.store.json("status")["slots"], BOUND, "the last slot is published")
+    late = {"late%d" % i: wanted["s0"] for i in range(10)}
+    patch(n0, slots=late)
+    wait_until(lambda: set(late) <= set(c.store.json("status")["slots"]), BOUND, "the last slots are published")
     n0.proc.signal(15)
     n0.proc.wait(BOUND)
     n1.try_sql("SELECT pg_wal_replay_resume()")
     assert c.wait_leader(BOUND, but=n0) is n1
     op = Operator(c, n1)
-    op.finds("slot_lost", n1, "slot late was lost in a change of leader", "new snapshot")
+    op.finds("slot_lost", n1, r"slot late\d was lost in a change of leader \(one of 10 lost slots\)", "new snapshot")
     wait_until(lambda: len(c.store.json("status")["logical_slots"]["*"]) == 2, BOUND, "the loss is stored")
     assert names(n1) == {"n0", *wanted}
-    n1.sql("SELECT count(pg_drop_replication_slot('s' || i)) FROM generate_series(1, 20) i")
-    op.finds("slot_lost", n1, r"slot late was lost .*\(one of 21 lost slots\)", "new snapshot")
 
 
 def test_odd_names_cost_nothing_else(cluster):

@@ -340,6 +340,25 @@ static void test_history(void **state)
 	assert_int_equal(history_parse("1\t0/1\ta\tb\n0\t0/1\tx\n", 18, rows, 2), 0);
 }
 
+static void test_the_end_of_a_long_history_is_read(void **state)
+{
+	enum { ROWS = 30000 };
+	(void)state;
+	make("data/pg_wal");
+	FILE *f = fopen(at("data/pg_wal/00007531.history"), "w");
+	assert_non_null(f);
+	for (unsigned i = 1; i <= ROWS; i++)
+		fprintf(f, "%u\t0/%X\tno recovery target specified\n\n", i, 0x3000000 + i);
+	assert_true(ftell(f) > FILES_READ_MAX);
+	fclose(f);
+	assert_int_equal(request(REQ(.op = FILES_HISTORY, .arg = ROWS + 1), NULL, NULL), ERR_OK);
+	struct history_row last;
+	assert_int_equal(out.data.len, LIMIT_HISTORY * sizeof(last));
+	memcpy(&last, out.data.data + out.data.len - sizeof(last), sizeof(last));
+	assert_int_equal(last.timeline, ROWS);
+	assert_int_equal(last.lsn, 0x3000000 + ROWS);
+}
+
 static void test_configs(void **state)
 {
 	(void)state;
@@ -420,6 +439,7 @@ int main(void)
 		CASE(test_mark_of_a_mount_point),
 		CASE(test_probe),
 		CASE(test_history),
+		CASE(test_the_end_of_a_long_history_is_read),
 		CASE(test_configs),
 		CASE(test_slot_and_archive),
 	};

@@ -280,6 +280,8 @@ enum err_code pgdir_archive_done(const struct fs *fs, const char *segment, struc
 
 /* ---- history ---- */
 
+#define HISTORY_END_BYTES (FILES_READ_MAX - 1)
+
 enum err_code pgdir_history(const struct fs *fs, uint64_t timeline, struct buf *out,
 	int64_t *out_mtime_us, struct err *err)
 {
@@ -290,16 +292,22 @@ enum err_code pgdir_history(const struct fs *fs, uint64_t timeline, struct buf *
 	if (!str_format(
 		    path, sizeof(path), "%s/pg_wal/%08X.history", fs->data_dir, (unsigned)timeline))
 		return err_set(err, ERR_LIMIT, ENAMETOOLONG, "path over %d bytes", LIMIT_PATH);
-	enum err_code rc = fs_read(path, 0, FILES_READ_MAX + 1, &text, NULL, err);
-	if (rc != ERR_OK)
-		return rc;
 	struct stat st;
 	if (stat(path, &st) < 0)
-		return err_set(err, ERR_SYS, errno, "stat %s", path);
+		return err_set(
+			err, errno == ENOENT ? ERR_NOTFOUND : ERR_SYS, errno, "stat %s", path);
+	/* Only the newest rows are kept, so the end of a long file is enough. Without them the
+	 * leader could not write /history, which keeps a diverged member from being elected. */
+	int64_t from = st.st_size > HISTORY_END_BYTES ? st.st_size - HISTORY_END_BYTES : 0;
+	enum err_code rc = fs_read(path, from, HISTORY_END_BYTES, &text, NULL, err);
+	if (rc != ERR_OK)
+		return rc;
+	size_t cut_row = from > 0 ? strcspn(buf_str(&text), "\n") : 0;
 	AUTO_FREE struct history_row *rows = malloc(LIMIT_HISTORY * sizeof(*rows));
 	if (rows == NULL)
 		return err_set(err, ERR_NOMEM, 0, "history");
-	unsigned count = history_parse(buf_str(&text), text.len, rows, LIMIT_HISTORY);
+	unsigned count =
+		history_parse(buf_str(&text) + cut_row, text.len - cut_row, rows, LIMIT_HISTORY);
 	buf_add(out, rows, count * sizeof(*rows));
 	*out_mtime_us = (int64_t)st.st_mtim.tv_sec * 1000000 + st.st_mtim.tv_nsec / 1000;
 	return ERR_OK;
