@@ -98,7 +98,7 @@ uint64_t history_left_at(const struct history_row *rows, unsigned count, int64_t
 		if (rows[i].timeline == tli)
 			return rows[i].lsn;
 		if (rows[i].timeline > tli)
-			return i > 0 ? rows[i - 1].lsn : 0;
+			return rows[i > 0 ? i - 1 : 0].lsn;
 	}
 	return 0;
 }

@@ -32,7 +32,8 @@ int64_t history_last_restore(const char *history, int64_t latest);
  * length: they end where the row before ended, or earlier. */
 
 /* Where the records of timeline tli left this history: at its own row, or, when it was passed over
- * without one, where the row before ended. 0 = they did not, or it does not reach back so far. */
+ * without one, where the row before ended. 0 = they did not. If the older rows were cut off,
+ * returns the end of the first row: an earlier timeline has ended there at the latest. */
 uint64_t history_left_at(const struct history_row *rows, unsigned count, int64_t tli);
 /* Where two histories part, both of a timeline of the same number; 0 = nowhere, as far as both
  * reach back. */

@@ -941,9 +941,25 @@ static void test_took_over_in_failsafe_mode(void **state)
 	}
 }
 
+/* max_timelines_history has removed the row of this member's timeline 1. Its LSN is 1000. */
+static void test_diverged_before_the_oldest_row_of_history(void **state)
+{
+	(void)state;
+	for (uint64_t end = 999; end <= 1000; end++) {
+		struct fx *f = fx_new();
+		fx_pg(f, 'R');
+		f->c.history_count = 1;
+		f->history[0] = (struct history_row){ .timeline = 2, .lsn = end };
+		fx_run(f);
+		assert_int_equal(fx_find(f, HA_ACQUIRE) != NULL, end == 1000);
+		free(f);
+	}
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(test_diverged_before_the_oldest_row_of_history),
 		cmocka_unit_test(test_took_over_in_failsafe_mode),
 		cmocka_unit_test(test_took_over_and_was_lost),
 		cmocka_unit_test(test_ssn),

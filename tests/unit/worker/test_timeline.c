@@ -59,7 +59,7 @@ static void test_left_at(void **state)
 	static const struct {
 		int64_t tli;
 		uint64_t lsn;
-	} want[] = { { 1, 0 }, { 2, 500 }, { 3, 500 }, { 4, 900 }, { 5, 0 } };
+	} want[] = { { 1, 500 }, { 2, 500 }, { 3, 500 }, { 4, 900 }, { 5, 0 } };
 	for (unsigned i = 0; i < ARRAY_LEN(want); i++)
 		assert_int_equal(history_left_at(rows, 2, want[i].tli), want[i].lsn);
 }
