@@ -109,8 +109,10 @@ def test_aborted_upgrade_does_not_undo_a_later_one_by_hand(upgrade):
 
 def test_check_warns_of_what_the_upgrade_endangers(upgrade, work, monkeypatch):
     monkeypatch.setenv("PG_CLUSTER_CONF_ROOT", work + "/etc")
-    u = upgrade(n=1, postgresql={"parameters": {"archive_mode": "on", "archive_command": "false $(cat PG_VERSION)"}}).start()
+    u = upgrade(n=1, postgresql={"parameters": {"archive_mode": "on", "archive_command": "false $(cat PG_VERSION)", "max_replication_slots": 210}},
+                ignore_slots=[{"type": "physical"}]).start()
     n0, = u.c.members
+    n0.sql("SELECT count(pg_create_physical_replication_slot('s' || i)) FROM generate_series(1, 200) i")
     os.makedirs("%s/etc/%d/main" % (work, u.old))
     with open("%s/etc/%d/main/postgresql.conf" % (work, u.old), "w") as f:
         f.write("data_directory = '%s/data'\n" % n0.dir)
@@ -118,7 +120,8 @@ def test_check_warns_of_what_the_upgrade_endangers(upgrade, work, monkeypatch):
     n0.sql("SELECT pg_switch_wal()")
     wait_until(lambda: n0.sql("SELECT failed_count > 0 FROM pg_stat_archiver") == [(True,)], BOUND, "archiving fails")
     said = u.command("--check", "--keep", "none", "--skip-trial")
-    for text in ("main names this data directory, so purging", "subscription orders will be disabled", "archiving fails at 0000"):
+    for text in ("main names this data directory, so purging", "subscription orders will be disabled", "archiving fails at 0000",
+                 "physical slot s1 will be lost", "findings are left out"):
         assert text in said, said
 
 

@@ -13,7 +13,8 @@ struct check {
 	struct path dir, scratch;
 	int64_t catalog_bytes, large_objects;
 	struct findings {
-		json_t *list; /* part of the response */
+		json_t *list;  /* part of the response */
+		json_t *kinds; /* for each of the list, its level and the format of its text */
 		size_t bytes;
 		unsigned errors, omitted;
 	} findings;
