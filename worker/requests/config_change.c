@@ -23,7 +23,7 @@ struct config_write {
 	char *text; /* as it is written */
 };
 
-static void change(struct config_write *c);
+static void change(struct config_write *c, const struct cluster *now);
 
 static void done(struct config_write *c, int status, enum api_content content, const char *text)
 {
@@ -70,11 +70,18 @@ static void succeed(struct config_write *c, const char *document)
 static void on_fresh(const struct dcs_event *e, void *arg)
 {
 	struct config_write *c = arg;
-	if (!requests_take_read(c->rq, e)) {
+	/* A write of this member can make the snapshot newer than the read, although the watch has
+	 * not yet brought the configuration that the read has. */
+	if (e->outcome == DCS_OK && e->cluster != NULL &&
+		store_is_newer(c->rq->store, e->cluster) &&
+		e->cluster->config_version > c->rq->store->c->config_version) {
+		change(c, e->cluster);
+		cluster_free(e->cluster);
+	} else if (requests_take_read(c->rq, e)) {
+		change(c, c->rq->store->c);
+	} else {
 		done(c, 502, API_PAGE, e->text);
-		return;
 	}
-	change(c);
 }
 
 /* The watch may be behind what somebody wrote a moment ago; false: that is not it. */
@@ -134,10 +141,9 @@ static enum err_code check_values(
 		       : hba_change_check(c->rq->g->tree, stored, next, buf_str(&old), err);
 }
 
-static void change(struct config_write *c)
+static void change(struct config_write *c, const struct cluster *now)
 {
 	struct err err;
-	const struct cluster *now = c->rq->store->c;
 	json_auto_t *stored = now->config_valid
 				      ? json_read(now->config_json, strlen(now->config_json), &err)
 				      : NULL;
@@ -209,5 +215,5 @@ void requests_change_config(
 		.put = q->kind == API_CONFIG_PUT,
 		.warnings = (q->flags & API_REQ_WARNINGS) != 0,
 		.body = own };
-	change(c);
+	change(c, rq->store->c);
 }

@@ -198,11 +198,16 @@ static void on_watch(const struct dcs_watch_event *ev, void *arg)
 	stale_page(st->g);
 }
 
+bool store_is_newer(const struct store *st, const struct cluster *read)
+{
+	return st->fresh && st->watch_current && read->revision < st->c->revision;
+}
+
 void store_take_read(struct store *st, struct cluster *c)
 {
 	/* Answers and the watch overtake each other: an older view would stay until the next event.
 	 */
-	if (st->fresh && st->watch_current && c->revision < st->c->revision)
+	if (store_is_newer(st, c))
 		cluster_free(c);
 	else
 		take_snapshot(st, c);

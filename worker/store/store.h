@@ -107,6 +107,7 @@ void store_reader_config(struct store *st, int citus_group, struct dcs_config *o
 void store_reread(struct store *st); /* the turn awaits it */
 /* An answer of the store that somebody read for himself; dropped when the watch has a newer one. */
 void store_take_read(struct store *st, struct cluster *c);
+bool store_is_newer(const struct store *st, const struct cluster *read); /* so it would drop it */
 void store_take_word(struct store *st, const struct failsafe_word *word);
 void store_want_members(struct store *st, bool want);
 /* The built-in store has not answered yet, and its other nodes may still be started. */

@@ -193,6 +193,14 @@ static void test_config_of_an_old_view(void **state)
 	read_answer(w, &f, 9, view("{\"ttl\":20}", 19, 20));
 	assert_int_equal(answered(api[1]), 200);
 	assert_int_equal(f.count, 10);
+	/* A write of this member has made the view newer than the read, but the watch is behind. */
+	w->store.c->revision = 30;
+	requests_change_config(&w->requests, 5, &as_patch, patch);
+	read_answer(w, &f, 10, view("{\"ttl\":40}", 21, 22));
+	assert_int_equal(answered(api[1]), 0);
+	assert_int_equal(f.sent[11].version, 21);
+	answer(&f, 11, DCS_OK);
+	assert_int_equal(answered(api[1]), 200);
 	close(api[0]);
 	close(api[1]);
 	cluster_free(w->store.c);
