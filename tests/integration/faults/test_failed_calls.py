@@ -217,11 +217,6 @@ def test_failover(rig):
         rig.wait_rejoined(old)
         rig.archive_all(new)
         assert rig.has_all_rows(new)
-        # A promote file whose creation has timed out may exist. If PostgreSQL has seen it, the agent stops a primary, which then
-        # needs a crash recovery.
-        log = new.round_log()
-        if re.search(r"received promote request.*could not create the promote file", log, re.S):
-            log = re.sub("step=crash_recovery|name=crash recovery", "", log)
-        assert not HARM.search(old.round_log() + log)
+        assert not HARM.search(old.round_log() + new.round_log())
         return new
     disturb_each_call(one_round)
