@@ -2,6 +2,7 @@
  * run, in which order, with which words, and what their answers lead to. No process is started. */
 #pragma once
 #include <setjmp.h>
+#include <signal.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
@@ -40,6 +41,8 @@ static struct rig {
 	size_t count, at;
 	uint64_t job; /* whose output is asked for */
 	bool ended;
+	bool may_promote; /* The supervisor then also accepts signals and stops. */
+	unsigned promote_signals, stops;
 } r;
 
 static struct ipc_rx rx;
@@ -107,6 +110,11 @@ static inline void on_sup(struct loop *l, int fd, short revents, void *arg)
 			send_sup(MSG_JOB_OUTPUT, 0, &o, s->out != NULL ? s->out : "");
 			o.stream = 2;
 			send_sup(MSG_JOB_OUTPUT, 0, &o, s->errors != NULL ? s->errors : "");
+		} else if (r.may_promote) {
+			const struct msg_pg_signal *q = m.payload;
+			r.promote_signals += m.type == MSG_PG_SIGNAL && q->signo == SIGUSR1;
+			r.stops += m.type == MSG_PG_STOP;
+			send_sup(MSG_ANSWER, m.id, &(struct msg_answer){ .code = ANSWER_OK }, NULL);
 		} else if (m.type == MSG_PG_PROMOTE) {
 			struct msg_answer no = { .code = ANSWER_REFUSED, .text = "no lease" };
 			send_sup(MSG_ANSWER, m.id, &no, NULL);

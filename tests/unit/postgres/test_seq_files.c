@@ -462,6 +462,51 @@ static void test_promotion_refused(void **state)
 	assert_false(r.pg.promote_committed);
 }
 
+static void promote_at_the_signal(struct loop *l, void *arg)
+{
+	r.pg.probe->facts.in_recovery = r.promote_signals == 0;
+	if (r.promote_signals == 0)
+		loop_timer_set(l, arg, clock_boot_ms() + 10, promote_at_the_signal, arg);
+}
+
+static void play_promote_file_timeout(bool ok, const char *text)
+{
+	static const struct step steps[] = {
+		{ .op = FILES_TIMELINES_HOLD },
+		{ .op = FILES_CREATE_EMPTY, .words = "promote", .sys_errno = ETIMEDOUT },
+	};
+	static struct probe probe;
+	static struct seq_promote s;
+	probe = (struct probe){ .facts = { .valid = true, .in_recovery = true, .timeline = 5 } };
+	r.pg.probe = &probe;
+	r.host.pg.state = PG_PROC_RUNNING;
+	r.may_promote = true;
+	s = (struct seq_promote){
+		.p = &r.pg, .lease_until = no_lease, .claim = claimed, .wait_ms = 10000
+	};
+	PLAY(&s.co, seq_promote_step, steps, ok, text);
+	assert_int_equal(r.promote_signals, 1);
+}
+
+static void test_promotion_with_a_late_file(void **state)
+{
+	(void)state;
+	struct loop_timer timer = { 0 };
+	loop_timer_set(&r.loop, &timer, clock_boot_ms() + 10, promote_at_the_signal, &timer);
+	play_promote_file_timeout(true, "promoted");
+	assert_int_equal(r.pg.role, PG_ROLE_PRIMARY);
+	assert_int_equal(r.stops, 0);
+}
+
+/* The file may still appear, at any time. */
+static void test_promotion_without_the_file(void **state)
+{
+	(void)state;
+	play_promote_file_timeout(false, "could not create the promote file");
+	assert_int_not_equal(r.pg.role, PG_ROLE_PROMOTED);
+	assert_int_equal(r.stops, 1);
+}
+
 /* A reload that comes late: nothing is claimed or promoted before the setting is in force. */
 static void on_names_loaded(struct loop *l, void *arg)
 {
@@ -527,6 +572,8 @@ int main(void)
 		T(test_passfile_kept),
 		T(test_between_two_helpers),
 		T(test_promotion_refused),
+		T(test_promotion_with_a_late_file),
+		T(test_promotion_without_the_file),
 		T(test_promotion_waits_for_names),
 		T(test_promotion_without_names),
 	};

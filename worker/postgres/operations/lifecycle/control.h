@@ -135,7 +135,8 @@ struct seq_promote {
 	bool unable;		/* X85: this member itself is why; another one may do better */
 	/* private */
 	struct seq_names names;
-	int64_t until_ms, asked_ms;
+	int64_t signalled_ms, asked_ms;
+	bool file_in_doubt; /* The request for the promote file has failed. */
 	const char *missing;
 	char why[200];
 };

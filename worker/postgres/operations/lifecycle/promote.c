@@ -105,10 +105,15 @@ static void seq_names_step(struct co *co)
 static void wake_startup_process(struct seq_promote *s)
 {
 	int64_t now_ms = clock_boot_ms();
-	if (now_ms - s->asked_ms < WAKE_EVERY_MS || now_ms > s->until_ms - s->wait_ms + WAKE_FOR_MS)
+	if (now_ms - s->asked_ms < WAKE_EVERY_MS || now_ms > s->signalled_ms + WAKE_FOR_MS)
 		return;
 	s->asked_ms = now_ms;
 	host_pg_signal(s->p->h, SIGHUP, 0, NULL, NULL);
+}
+
+static bool left_recovery(const struct pgctx *p)
+{
+	return p->probe->facts.valid && !p->probe->facts.in_recovery;
 }
 
 void seq_promote_step(struct co *co)
@@ -180,25 +185,41 @@ void seq_promote_step(struct co *co)
 	co_files(co, FILES_CREATE_EMPTY, 0, 0, FILES_F_FLEETING, "promote", sizeof("promote"),
 		PROMOTE_ORDER_MS);
 	CO_WAIT(co);
-	if (!co->ok) {
-		log_error("could not create the promote file: %s: stopping PostgreSQL", co->note);
-		co_pg_stop(co, PG_STOP_IMMEDIATE, 5000);
-		CO_WAIT(co);
-		CO_RETURN(co, false, "could not create the promote file");
-	}
+	/* A request that failed may have created the file all the same, and PostgreSQL looks for it
+	 * at every SIGUSR1. So the outcome decides: an immediate stop of a server that has been
+	 * promoted would only cost a crash recovery. */
+	s->file_in_doubt = !co->ok;
+	snprintf(s->why, sizeof(s->why), "%s", co->note);
+	if (s->file_in_doubt && co->cancelled)
+		goto stop;
 	co_pg_signal(co, SIGUSR1, s->lease_until(s->arg));
 	CO_WAIT(co);
+	if (!co->ok && s->file_in_doubt)
+		goto stop;
 	if (!co->ok)
 		CO_RETURN(co, false, "promotion signal refused: %s", co->note);
-	pgctx_set_role(p, PG_ROLE_PROMOTED);
-	control_defer_promotion_callback(p);
-	s->asked_ms = clock_boot_ms();
-	s->until_ms = s->asked_ms + s->wait_ms;
-	while (clock_boot_ms() < s->until_ms && !co->cancelled && !control_gone(p)) {
+	s->asked_ms = s->signalled_ms = clock_boot_ms();
+	while (s->file_in_doubt && !left_recovery(p)) {
+		if (clock_boot_ms() >= s->signalled_ms + PROMOTE_ORDER_MS || co->cancelled ||
+			control_gone(p))
+			goto stop;
+		wake_startup_process(s);
 		probe_ask(p->probe);
 		co_wait_pg(co, clock_boot_ms() + 50);
 		CO_WAIT(co);
-		if (p->probe->facts.valid && !p->probe->facts.in_recovery) {
+	}
+	if (s->file_in_doubt)
+		log_warning("PostgreSQL was promoted, although the request for the promote file "
+			    "failed: %s",
+			s->why);
+	pgctx_set_role(p, PG_ROLE_PROMOTED);
+	control_defer_promotion_callback(p);
+	while (clock_boot_ms() < s->signalled_ms + s->wait_ms && !co->cancelled &&
+		!control_gone(p)) {
+		probe_ask(p->probe);
+		co_wait_pg(co, clock_boot_ms() + 50);
+		CO_WAIT(co);
+		if (left_recovery(p)) {
 			pgctx_set_role(p, PG_ROLE_PRIMARY);
 			pgctx_follow_nobody(p);
 			CO_RETURN(co, true, "promoted");
@@ -207,6 +228,11 @@ void seq_promote_step(struct co *co)
 	}
 	/* Not yet: the next cycles see it (G3, G4). */
 	CO_RETURN(co, true, "promotion under way");
+stop:
+	log_error("could not create the promote file: %s: stopping PostgreSQL", s->why);
+	co_pg_stop(co, PG_STOP_IMMEDIATE, 5000);
+	CO_WAIT(co);
+	CO_RETURN(co, false, "could not create the promote file");
 not_promoted:
 	snprintf(s->why, sizeof(s->why), "%s", co->note);
 	/* A standby that has a file of that number never fetches the true one, and stays behind. */
