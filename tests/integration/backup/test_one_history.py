@@ -130,6 +130,11 @@ def test_a_foreign_timeline_in_the_archive_stops_no_server(backups):
     assert archived(b, "00000002") == ["00000002.history"], "a placeholder is left"
     kept, = glob.glob(b.base + "/repo/pgregent-foreign/*/archive/it/*")
     assert sorted(os.listdir(kept)) == ["00000002.history", "0000000200000000"]
+    # Some S3 servers keep listing a directory after its last file has been moved.
+    archive, = glob.glob(b.base + "/repo/archive/it/*-1")
+    os.mkdir(archive + "/0000000900000000")
+    give_to_pg_user(archive + "/0000000900000000")
+    assert "foreign_timeline" not in b.listed()
     assert "nothing was moved" in b.ctl("backup", "set-aside")
 
 

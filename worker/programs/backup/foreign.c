@@ -52,6 +52,15 @@ static bool is_foreign_timeline(
 		       !lineage_has(l, timeline, 0));
 }
 
+/* Some S3 servers keep listing a directory after its last file has been moved. */
+static bool is_empty_directory(const struct repo *one, const char *name)
+{
+	if (str_ends(name, ".history"))
+		return false;
+	json_auto_t *files = repo_list(one, path_of("/%s", name).s, "^[0-9A-F]{24}");
+	return json_object_size(files) == 0;
+}
+
 static void find_timelines(const struct repo *one, const struct lineage *l, struct foreign *out)
 {
 	static struct lineage other; /* large */
@@ -65,7 +74,8 @@ static void find_timelines(const struct repo *one, const struct lineage *l, stru
 		bool placeholder = timeline < l->timeline && str_ends(name, ".history") &&
 				   is_foreign_timeline(l, unknown, timeline) &&
 				   !lineage_read(one, timeline, &other);
-		if (placeholder || !is_foreign_timeline(l, unknown, timeline))
+		if (placeholder || !is_foreign_timeline(l, unknown, timeline) ||
+			is_empty_directory(one, name))
 			continue;
 		add_path(out, one, name);
 		if (out->timeline == 0 || timeline < out->timeline)

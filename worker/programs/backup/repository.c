@@ -363,24 +363,39 @@ struct segment repo_last_segment(const struct repo *r, int64_t timeline)
 	return s;
 }
 
+/* The files of the first or the last WAL directory that has any; NULL if none has. */
+static json_t *files_at_edge(const struct repo *r, bool last)
+{
+	json_auto_t *dirs = repo_list(r, "", "^[0-9A-F]{16}$");
+	for (;;) {
+		struct path dir = { "" };
+		const char *name;
+		json_t *entry;
+		json_object_foreach(dirs, name, entry)
+		{
+			if (strspn(name, HEX) == 16 &&
+				(dir.s[0] == '\0' || (strcmp(name, dir.s + 1) > 0) == last))
+				dir = path_of("/%s", name);
+		}
+		if (dir.s[0] == '\0')
+			return NULL;
+		json_auto_t *files = repo_list(r, dir.s, "^[0-9A-F]{24}");
+		if (json_object_size(files) > 0)
+			return json_incref(files);
+		json_object_del(dirs, dir.s + 1);
+	}
+}
+
 /* When the first or the last WAL came into one directory of the archive; 0 = it has none. */
 static int64_t archived_at_edge(const struct repo *r, unsigned index, bool last)
 {
 	struct repo one = *r;
-	struct path dir = { "" };
 	int64_t edge_s = 0;
 	const char *name;
 	json_t *entry;
 	one.archives[0] = r->archives[index];
 	one.db_count = 1;
-	json_auto_t *dirs = repo_list(&one, "", "^[0-9A-F]{16}$");
-	json_object_foreach(dirs, name, entry)
-	{
-		if (strspn(name, HEX) == 16 &&
-			(dir.s[0] == '\0' || (strcmp(name, dir.s + 1) > 0) == last))
-			dir = path_of("/%s", name);
-	}
-	json_auto_t *files = dir.s[0] != '\0' ? repo_list(&one, dir.s, "^[0-9A-F]{24}") : NULL;
+	json_auto_t *files = files_at_edge(&one, last);
 	json_object_foreach(files, name, entry)
 	{
 		int64_t at_s = json_path_int(entry, "time");
