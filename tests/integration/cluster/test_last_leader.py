@@ -113,7 +113,7 @@ def test_a_diverged_member_is_no_replica(work):
         n0, n1 = c.members
         n0.sql("CREATE TABLE t(v int)")
         c.wait_followed(n0)
-        os.kill(n0.sql("SELECT pid FROM pg_stat_replication")[0][0], signal.SIGSTOP)
+        os.kill(n0.sql("SELECT pid FROM pg_stat_replication WHERE state <> 'startup'")[0][0], signal.SIGSTOP)
         n0.sql("INSERT INTO t VALUES (1)")
         n0.kill_all()
         n0.proc.wait(5)

@@ -33,7 +33,7 @@ def create(site):
     assert site.play("cluster.yml", "--check") == set(site.hosts)
     assert not first.path("/usr/bin/pgregent").exists()
     assert site.play("cluster.yml", "-vvv") == set(site.hosts)
-    assert sql(first, "SELECT count(*) FROM pg_stat_replication") == "1"
+    assert sql(first, "SELECT count(*) FROM pg_stat_replication WHERE state <> 'startup'") == "1"
     # With the 8 s of init, other tests on the same processors can cause a failover.
     first.ok("pgregentctl", "edit-config", "--force", "-s", "ttl=30", "-s", "retry_timeout=10")
     sql(first, "CREATE TABLE t AS SELECT 7 AS n")

@@ -80,7 +80,7 @@ def test_a_rewound_member_whose_first_start_fails(work):
         n0, n1 = c.members
         n0.sql("CREATE TABLE probe(v bigint, who text)")
         c.wait_followed(n0)
-        os.kill(n0.sql("SELECT pid FROM pg_stat_replication")[0][0], signal.SIGSTOP)
+        os.kill(n0.sql("SELECT pid FROM pg_stat_replication WHERE state <> 'startup'")[0][0], signal.SIGSTOP)
         n0.sql("INSERT INTO probe VALUES (-1, 'lost')")
         n0.kill_all()
         n0.proc.wait(5)

@@ -35,7 +35,8 @@ def test_a_virtual_ip_set_move_and_leave(work):
         for m in (second, third):
             m.join(token)
         assert wait_cluster(machines, "Quorum Standby") is first
-        assert first.sql("SELECT count(*) FROM pg_stat_replication JOIN pg_stat_ssl USING (pid) WHERE ssl") == "2"
+        encrypted = "pg_stat_replication JOIN pg_stat_ssl USING (pid) WHERE ssl"
+        assert first.sql(f"SELECT count(*) FROM {encrypted} AND state <> 'startup'") == "2"
         wait_voters(first, machines)
 
         wait_holder(machines, first)
