@@ -7,6 +7,7 @@ import subprocess
 import psycopg2
 import pytest
 
+from dcs_servers import store_raft
 from features.backup_rig import BOUND
 from members.incidents import power_off, settings
 from features.s3_server import SECRETS, S3Server
@@ -57,7 +58,8 @@ def test_settings_come_back_from_s3(s3, backups, work):
 
     port, file = free_port(), work + "/original.yml"
     init = [program("pgregent"), "init", "--dir", work + "/new", "--cluster", "it", "--address", "127.0.0.1", "--port", str(port),
-            "--rest-port", str(free_port()), "--raft-port", str(free_port()), "--bin-dir", os.path.dirname(pg_bin("postgres")), "--from-backup", file]
+            "--rest-port", str(free_port()), "--raft-port", str(store_raft.ports()), "--bin-dir", os.path.dirname(pg_bin("postgres")),
+            "--from-backup", file]
     for keys, cause in (({"secret_key": "wrong-secret-9"}, "403"), ({}, "the later stanza it-20310101-000000")):
         with open(file, "w") as f:
             json.dump({"backup": {**section, "s3": {**s3.settings(), **keys}}}, f)

@@ -56,23 +56,26 @@ def wait_until(cond, bound=10.0, what="", every=0.02):
 reserved = []
 
 
-def free_port():
+def free_port(*offsets):
     """A port that nobody listens on and that is outside the range from which the kernel picks on its own. Some are bound only later, or
-    again after a restart: to all test runs of this machine it is taken meanwhile, by an abstract socket of its number."""
+    again after a restart: to all test runs of this machine it is taken meanwhile, by an abstract socket of its number. The same holds
+    for the ports at `offsets` above it."""
     with open("/proc/sys/net/ipv4/ip_local_port_range") as f:
         low = int(f.read().split()[0])
     for _ in range(200):
         port = random.randrange(10000, min(low, 32000))
-        word = socket.socket(socket.AF_UNIX)
+        claims = {port + offset: socket.socket(socket.AF_UNIX) for offset in (0, *offsets)}
         try:
-            word.bind(f"\0pgregent-test-port-{port}")
-            with socket.socket() as s:
-                s.bind(("127.0.0.1", port))
+            for number, claim in claims.items():
+                claim.bind(f"\0pgregent-test-port-{number}")
+                with socket.socket() as s:
+                    s.bind(("127.0.0.1", number))
         except OSError:
-            word.close()
+            for claim in claims.values():
+                claim.close()
             continue
-        reserved.append(word)
-        if len(reserved) > RESERVED_MAX:
+        reserved.extend(claims.values())
+        while len(reserved) > RESERVED_MAX:
             reserved.pop(0).close()
         return port
     raise AssertionError("no free port found")

@@ -6,7 +6,6 @@ import http.client
 import json
 import os
 import signal
-import socket
 import ssl
 import subprocess
 import urllib.request
@@ -15,19 +14,13 @@ from dcs_servers.stores import SCOPE, KeyStore
 from basics.util import Process, alive, as_pg_user, below_named, free_port, processes_with, program, wait_until
 
 CLIENT = 100  # the port for clients above that of self_addr
+JOIN = 200  # the same for pgregent join
 PASSWORD = "a-password-of-tests"
 
 
 def ports():
-    """A port for self_addr, whose other one is free as well."""
-    while True:
-        port = free_port()
-        try:
-            with socket.socket() as other:
-                other.bind(("127.0.0.1", port + CLIENT))
-            return port
-        except OSError:
-            continue
+    """A port for self_addr, whose other ones are free as well."""
+    return free_port(CLIENT, JOIN)
 
 
 class Node(Process):
