@@ -380,3 +380,22 @@ static inline void fx_task_ends(struct fx *f, enum ha_task task, enum ha_task_re
 	f->v.task_ended = task;
 	f->v.task_result = result;
 }
+
+/* Returns a replica that holds the leader key, with the given content of /sync. */
+static inline struct fx *fx_promoting(enum sync_mode mode, const char *leader_name, int quorum,
+	const char *voter1, const char *voter2)
+{
+	struct fx *f = fx_new();
+	fx_pg(f, 'R');
+	fx_leader(f, "a");
+	fx_lock(f, LOCK_HELD);
+	f->set.sync_mode = mode;
+	f->c.sync_key_exists = true;
+	f->c.sync_version = 3;
+	FX_SET(f->c.sync_leader, leader_name);
+	f->c.sync_quorum = quorum;
+	FX_SET(f->voters[0], voter1);
+	FX_SET(f->voters[1], voter2);
+	f->c.sync_voter_count = (voter1[0] != '\0') + (voter2[0] != '\0');
+	return f;
+}
