@@ -45,6 +45,8 @@ def test_leave_ends_the_access_of_a_lost_node(work):
         for words, why in ((["node1", "--force"], "node1 is the leader"), (["nosuch", "--force"], "has no node nosuch"),
                            (["node3"], "not confirmed")):
             assert why in second.run("pgregent", "leave", *words).stderr
+        starved = second.odd("leave", "node3", starved=1).stderr
+        assert "for node2 to respond" in starved and "not confirmed" in starved, starved
         # A node that misses one probe is not down.
         third.ok("ip", "link", "set", "eth0", "down")
         with subprocess.Popen(first.inside(["pgregent", "leave", "node2"]), env=first.env, text=True, stdin=subprocess.DEVNULL,

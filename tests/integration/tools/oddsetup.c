@@ -1,11 +1,14 @@
-/* pgregent-setup with two faults. PGREGENT_TEST_SKEW adds seconds to its wall clock, and
+/* pgregent-setup with faults. PGREGENT_TEST_SKEW adds seconds to its wall clock, and
  * PGREGENT_TEST_KILL=N kills it at its Nth fsync(), of which each file has one before and one after
- * it gets its name. */
+ * it gets its name. With PGREGENT_TEST_STARVED=1, it has time to probe only one node in each round.
+ */
 #include <signal.h>
 #include <stdlib.h>
 #include <sys/syscall.h>
 #include <time.h>
 #include <unistd.h>
+
+#include "worker/programs/etcd/managed/managed.h"
 
 static long number(const char *name)
 {
@@ -19,6 +22,18 @@ int fsync(int fd)
 	if (++calls == number("PGREGENT_TEST_KILL"))
 		raise(SIGKILL);
 	return (int)syscall(SYS_fsync, fd);
+}
+
+__typeof__(coordinator_probe) __real_coordinator_probe, __wrap_coordinator_probe;
+
+/* A process that is short of CPU time sends its newest request first. */
+void __wrap_coordinator_probe(
+	struct node *n, const char *const *places, unsigned count, enum vote_state *out)
+{
+	unsigned missed = 0;
+	while (number("PGREGENT_TEST_STARVED") != 0 && missed + 1 < count)
+		out[missed++] = STATE_SILENT;
+	__real_coordinator_probe(n, places + missed, count - missed, out + missed);
 }
 
 static int skewed_gettime(clockid_t id, struct timespec *ts)

@@ -55,7 +55,7 @@ static enum err_code check_not_needed(
 }
 
 struct probed_nodes {
-	const char *names[REGISTRY_NODES_MAX];
+	const char *names[REGISTRY_NODES_MAX], *places[REGISTRY_NODES_MAX];
 	enum vote_state states[REGISTRY_NODES_MAX];
 	unsigned count;
 };
@@ -63,15 +63,33 @@ struct probed_nodes {
 static struct probed_nodes probe_nodes(struct setup *s, const json_t *registry)
 {
 	struct probed_nodes p = { .count = 0 };
-	const char *places[REGISTRY_NODES_MAX] = { NULL }, *name;
+	const char *name;
 	json_t *node;
 	json_object_foreach(json_object_get(registry, "nodes"), name, node)
 	{
-		if (p.count < REGISTRY_NODES_MAX && (places[p.count] = json_path_str(node, "raft")))
+		if (p.count < REGISTRY_NODES_MAX &&
+			(p.places[p.count] = json_path_str(node, "raft")))
 			p.names[p.count++] = name;
 	}
-	coordinator_probe(&s->node, places, p.count, p.states);
+	coordinator_probe(&s->node, p.places, p.count, p.states);
 	return p;
+}
+
+/* If CPU time is short, the handshakes with the other nodes would use up the time of each round. */
+static void probe_silent_nodes(struct setup *s, struct probed_nodes *p)
+{
+	const char *places[REGISTRY_NODES_MAX] = { NULL };
+	enum vote_state states[REGISTRY_NODES_MAX];
+	unsigned indexes[REGISTRY_NODES_MAX], count = 0;
+	for (unsigned i = 0; i < p->count; i++) {
+		if (p->states[i] == STATE_SILENT) {
+			indexes[count] = i;
+			places[count++] = p->places[i];
+		}
+	}
+	coordinator_probe(&s->node, places, count, states);
+	for (unsigned i = 0; i < count; i++)
+		p->states[indexes[i]] = states[i];
 }
 
 /* Returns a node that is down, if the others cannot do without the one that leaves. */
@@ -101,11 +119,7 @@ static const char *needs_first(struct setup *s, const json_t *registry, const ch
 		fprintf(stderr, "Waiting up to %d s for %s to respond...\n", DOWN_MS / 1000, down);
 	while (down != NULL && wait_more(&w)) {
 		alive_say(ALIVE_S);
-		struct probed_nodes now = probe_nodes(s, registry);
-		for (unsigned i = 0; i < seen.count; i++) {
-			if (seen.states[i] == STATE_SILENT)
-				seen.states[i] = now.states[i];
-		}
+		probe_silent_nodes(s, &seen);
 		down = missing_voter(&seen, leaving);
 	}
 	return down;
