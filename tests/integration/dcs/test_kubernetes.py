@@ -37,13 +37,13 @@ class Scope:
     def section(self, port=None, scheme="https", **more):
         return dict(self.store.section_at(port or self.store.client, scheme), use_endpoints=self.endpoints, **more)
 
-    def tool(self, name="a", section=None, retry=12000, **kw):
+    def tool(self, name="a", section=None, **kw):
         """A process under test, which is the member `name`; several of one name are its incarnations."""
         self.store.pod(self.pod(name), self.name)
         self.tools += 1
         place = os.path.join(self.work, "t%d" % self.tools)
         os.mkdir(place)
-        t = Tool(place, section or self.section(), self.pod(name), scope=self.name, kind="kubernetes", retry=retry, **kw)
+        t = Tool(place, section or self.section(), self.pod(name), scope=self.name, kind="kubernetes", **kw)
         self.world(t)
         return t
 
@@ -162,8 +162,8 @@ def test_a_lease_is_judged_by_the_clock_of_the_reader(scope):
 
 
 def test_labels_and_address_follow_the_leader(scope):
-    a = scope.tool("a", ttl=60000)
-    b = scope.tool("b", section=scope.section(tmp_role_label="tmp", leader_label_value="master", ports=[{"name": "pg"}]), ttl=8000)
+    a = scope.tool("a", ttl=60000, retry=12000)
+    b = scope.tool("b", section=scope.section(tmp_role_label="tmp", leader_label_value="master", ports=[{"name": "pg"}]), ttl=8000, retry=12000)
     member = 'touch value={"role":"%s","state":"running"}'
     for t in (a, b):
         t.send("watch")
@@ -227,7 +227,8 @@ def test_pause_after_too_many_requests(scope, what, headers, pauses):
     b.send("watch")
     wait_until(lambda: len(asked) > len(pauses), 30, "it is asked for again")
     assert all(later - earlier > pause - 0.01 for earlier, later, pause in zip(asked, asked[1:], pauses)), asked
-    assert a.op("acquire")["outcome"] == "ok"
+    got = a.op("acquire")
+    assert got["outcome"] == "ok", (got["took"], got["text"])
     b.event(lambda d: d.get("leader") == scope.pod("a"))
 
 
