@@ -161,6 +161,9 @@ static bool stage_is_stale(const struct step *s)
 	const struct ha_memory *m = s->m;
 	if (m->cycle.stage >= STAGE_COUNT || m->cycle.stage_count >= LIMIT_HA_STAGES)
 		return true;
+	/* An empty /initialize names no owner, so only this response shows who created it (K1). */
+	if (m->cycle.stage == STAGE_INIT_RACE && s->r->outcome == HA_OUT_OK)
+		return false;
 	if (m->cycle.began.pg_there != s->pg_there ||
 		(s->pg_there && m->cycle.began.generation != s->v->generation))
 		return true;

@@ -65,7 +65,7 @@ enum ha_stage {
 	STAGE_INIT_RACE,  /* this member tried to create /initialize, to bootstrap (K1) */
 	STAGE_BOOT_WATCHDOG,
 	STAGE_BOOT_LEADER,    /* the leader key was requested after a bootstrap (L4) */
-	STAGE_BOOT_CANCEL,    /* /initialize was deleted after a failed bootstrap (L1) */
+	STAGE_BOOT_CANCEL,    /* /initialize was deleted after an unfinished bootstrap (L1) */
 	STAGE_BOOT_PUBLISHED, /* the DCS was read to see if it has the new cluster (X45) */
 	STAGE_REINIT,	      /* the DCS was read again, before a reinit (O) */
 	STAGE_ADOPTED,	      /* the leader key was requested for a pre-existing server (X195) */

@@ -134,6 +134,8 @@ bool stage_init_race(struct step *s)
 	s->m->bootstrap.running = true;
 	s->m->bootstrap.init_cancelled = s->m->bootstrap.publish_tried = false;
 	s->m->bootstrap.result = TASK_RESULT_NONE;
+	if (s->v->request.shutdown)
+		return cycle_again(s);
 	/* initdb needs an empty directory, so an unfinished one is renamed first (A12). */
 	struct ha_action *a =
 		plan_task(s, s->standby ? TASK_BOOTSTRAP_STANDBY_LEADER : TASK_BOOTSTRAP);
@@ -157,6 +159,29 @@ static bool bootstrap_clean_up(struct step *s)
 	return plan_done(s, RULE_L1, "Failed to bootstrap cluster");
 }
 
+/* Whether another member leads, or /initialize holds a system identifier. The key is then kept. */
+static bool init_is_foreign(const struct step *s)
+{
+	return (s->leader[0] != '\0' && !str_eq(s->leader, s->v->name)) || cluster_init_valid(s->c);
+}
+
+/* Deletes this member's empty /initialize before the agent exits, unless a marker file lets the
+ * next agent resume the bootstrap (X40). Otherwise every member would wait for a bootstrap that
+ * nobody runs. It tries only once, so that a DCS outage cannot hold up the exit. */
+bool bootstrap_abandoned(struct step *s)
+{
+	struct ha_bootstrap_memory *b = &s->m->bootstrap;
+	if (!b->running || b->publish_tried || b->init_cancelled || init_is_foreign(s) ||
+		s->v->store == STORE_FAILING || s->pg_there || bootstrap_resumable(s))
+		return false;
+	b->running = false;
+	plan_note(s, HA_LOG_INFO,
+		"removing initialize key, because the agent exits before it has bootstrapped the "
+		"cluster");
+	plan_add(s, HA_CANCEL_INIT);
+	return plan_await(s, STAGE_BOOT_CANCEL, AWAIT_DCS, s->set->retry_timeout_ms, RULE_1_15);
+}
+
 /* After a failed bootstrap, deletes /initialize and waits for the response before the agent exits.
  * If the empty /initialize remained, no member could bootstrap (L1). */
 static bool bootstrap_failed(struct step *s)
@@ -164,10 +189,7 @@ static bool bootstrap_failed(struct step *s)
 	s->m->bootstrap.result = TASK_RESULT_FALSE;
 	if (s->m->bootstrap.publish_tried)
 		return plan_reread(s, STAGE_BOOT_PUBLISHED, RULE_X45);
-	/* Keep /initialize if another member leads, or if it holds a system identifier. */
-	bool foreign = (s->leader[0] != '\0' && !str_eq(s->leader, s->v->name)) ||
-		       cluster_init_valid(s->c);
-	if (s->m->bootstrap.init_cancelled || foreign)
+	if (s->m->bootstrap.init_cancelled || init_is_foreign(s))
 		return bootstrap_clean_up(s);
 	plan_note(s, HA_LOG_INFO,
 		"removing initialize key after failed attempt to bootstrap the cluster");

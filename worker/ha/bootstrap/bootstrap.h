@@ -22,6 +22,7 @@ void bootstrap_clone_ended(struct step *s, bool succeeded);
 bool clone_source(const struct step *s, bool from_leader, char out[static LIMIT_NAME]);
 bool bootstrap_empty(struct step *s);
 bool stage_init_race(struct step *s);
+bool bootstrap_abandoned(struct step *s);
 bool stage_boot_published(struct step *s);
 bool stage_boot_cancel(struct step *s);
 bool rule_bootstrapping(struct step *s);
@@ -29,6 +30,7 @@ bool stage_boot_watchdog(struct step *s);
 bool stage_boot_leader(struct step *s);
 
 /* interrupted.c */
+bool bootstrap_resumable(const struct step *s);
 bool bootstrap_open(const struct step *s);
 bool bootstrap_lost_its_key(const struct step *s);
 bool bootstrap_unfinished(const struct step *s);

@@ -6,6 +6,12 @@ static bool marked(const struct pg_files *f)
 	return f->valid && (f->mark == PG_MARK_ROLES || f->mark == PG_MARK_BOOTSTRAP);
 }
 
+/* Whether the next agent would resume this member's bootstrap, or that is not known. */
+bool bootstrap_resumable(const struct step *s)
+{
+	return !s->v->files->valid || marked(s->v->files);
+}
+
 bool bootstrap_open(const struct step *s)
 {
 	const struct pg_files *f = s->v->files;

@@ -63,6 +63,8 @@ bool rule_shutdown(struct step *s)
 		return plan_done(
 			s, RULE_1_15, "shutting down, %s in progress", ha_task_word(s->v->task));
 	}
+	if (bootstrap_abandoned(s))
+		return true;
 	if (s->paused || s->m->bootstrap.join_aborted) {
 		if (s->v->watchdog_armed)
 			plan_add(s, HA_WATCHDOG_OFF);
