@@ -128,9 +128,10 @@ def test_api_killed(cluster):
         assert {h: n0.helper(h) for h in others} == others
 
 
+@pytest.mark.alone
 @pytest.mark.etcd3
 def test_supervisor_killed_and_started_again(cluster):
-    """The same postmaster and lease under a new supervisor."""
+    """The same postmaster and lease under a new supervisor. It has 3 s to start and renew, which needs free processors."""
     with Undisturbed(cluster, supervisor_stays=False) as around:
         n0 = around.m
         for _ in range(2):
