@@ -75,7 +75,7 @@ unit-run: all $(UNIT_BIN)
 
 unit-bins: all $(UNIT_BIN)
 integration-bins: all $(IT_BIN) $(IT_PRELOAD_SO)
-$(B)/tests/integration/tools/oddsetup: private LDFLAGS += -Wl,--wrap=coordinator_probe
+$(B)/tests/integration/tools/oddsetup: private LDFLAGS += -Wl,--wrap=coordinator_probe,--wrap=ask_etcd
 # A disk that stalls.
 $(B)/tests/integration/tools/stallfs: CPPFLAGS += $(call pkg,--cflags fuse3)
 $(B)/tests/integration/tools/stallfs: LIBS_EXT += $(call pkg,--libs fuse3)

@@ -70,6 +70,8 @@ def test_init_on_a_terminal_and_a_repeated_set(work):
         assert [t["expired"] for t in json.loads(m.ok("pgregent", "token", "list", "-f", "json"))] == [False, False]
         assert json.loads(m.ok("pgregent", "nodes", "-f", "json"))["nodes"] == [
             {"name": "node1", "address": "10.78.0.1:2222", "kind": "data", "vote": True, "etcd": "runs"}]
+        lossy = m.odd("nodes", "-f", "json", unanswered=1)
+        assert lossy.returncode == 0 and json.loads(lossy.stdout)["nodes"][0]["vote"] is True, lossy
 
         supervisor = re.search(r"supervisor of main.node1 pid=(\d+)", log).group(1)
         m.write(CONFIG, "scope: [")

@@ -1,7 +1,7 @@
 /* pgregent-setup with faults. PGREGENT_TEST_SKEW adds seconds to its wall clock, and
  * PGREGENT_TEST_KILL=N kills it at its Nth fsync(), of which each file has one before and one after
  * it gets its name. With PGREGENT_TEST_STARVED=1, it has time to probe only one node in each round.
- */
+ * With PGREGENT_TEST_UNANSWERED=1, every other request to etcd gets no response. */
 #include <signal.h>
 #include <stdlib.h>
 #include <sys/syscall.h>
@@ -34,6 +34,19 @@ void __wrap_coordinator_probe(
 	while (number("PGREGENT_TEST_STARVED") != 0 && missed + 1 < count)
 		out[missed++] = STATE_SILENT;
 	__real_coordinator_probe(n, places + missed, count - missed, out + missed);
+}
+
+__typeof__(ask_etcd) __real_ask_etcd, __wrap_ask_etcd;
+
+json_t *__wrap_ask_etcd(struct node *n, const char *base, const char *path, json_t *take_body,
+	int64_t timeout_ms, char *out_why, size_t why_len)
+{
+	static unsigned calls;
+	json_t *response = __real_ask_etcd(n, base, path, take_body, timeout_ms, out_why, why_len);
+	if (number("PGREGENT_TEST_UNANSWERED") == 0 || calls++ % 2 == 1)
+		return response;
+	json_decref(response);
+	return NULL;
 }
 
 static int skewed_gettime(clockid_t id, struct timespec *ts)

@@ -4,10 +4,15 @@
 #include "common/config/connection.h"
 #include "common/config/load/shared.h"
 #include "common/core/str.h"
+#include "common/core/wait.h"
 #include "common/ext/json.h"
 #include "worker/programs/etcd/managed/managed.h"
 #include "worker/programs/etcd/managed/site.h"
 #include "worker/programs/setup/setup.h"
+
+/* Enough for another request or a restart of etcd, and still a quick answer during an outage. */
+#define PATIENCE_MS 5000
+#define RETRY_MS    100
 
 void print_json(json_t *doc)
 {
@@ -101,6 +106,16 @@ static void print_nodes(struct setup *s, const json_t *registry, const json_t *r
 	print_connection(s, registry);
 }
 
+static json_t *list_members(struct setup *s, const char *base)
+{
+	for (struct wait w = wait_begin(PATIENCE_MS, RETRY_MS);;) {
+		json_t *list = ask_etcd(
+			&s->node, base, "/cluster/member/list", NULL, REGISTRY_CALL_MS, NULL, 0);
+		if (list != NULL || !wait_more(&w))
+			return list;
+	}
+}
+
 enum err_code command_nodes(struct setup *s, struct err *err)
 {
 	AUTO(entry) e = { .doc = NULL };
@@ -108,11 +123,9 @@ enum err_code command_nodes(struct setup *s, struct err *err)
 	json_t *node;
 	if (node_files_open(s, err) != ERR_OK)
 		return err->code;
-	enum err_code rc = registry_change(&s->node, s->registry, 0, NULL, NULL, &e, err);
+	enum err_code rc = registry_change(&s->node, s->registry, PATIENCE_MS, NULL, NULL, &e, err);
 	const json_t *registry = rc == ERR_OK ? e.doc : s->registry;
-	json_auto_t *list = rc != ERR_OK ? NULL
-					 : ask_etcd(&s->node, e.base, "/cluster/member/list", NULL,
-						   REGISTRY_CALL_MS, NULL, 0);
+	json_auto_t *list = rc == ERR_OK ? list_members(s, e.base) : NULL;
 	json_auto_t *rows = json_array();
 	json_object_foreach(json_object_get(registry, "nodes"), name, node)
 	{

@@ -147,7 +147,9 @@ class Machine:
         return json.loads(self.read(state + "/registry.json"))
 
     def voters(self):
-        return {words[0] for line in self.run("pgregent", "nodes").stdout.splitlines() if (words := line.split())[3:4] == ["yes"]}
+        done = self.run("pgregent", "nodes")
+        print(self.name, "lists the nodes:", done.stdout, done.stderr)  # shown if the test fails
+        return {words[0] for line in done.stdout.splitlines() if (words := line.split())[3:4] == ["yes"]}
 
 
 def token_in(text):
