@@ -179,7 +179,7 @@ failsafe: whoever is not in the map may lead (D9) | worker/ha/failsafe/failsafe.
 bootstrap: a failed one leaves /initialize | worker/ha/bootstrap/bootstrap.c | plan_add(s, HA_CANCEL_INIT); | plan_add(s, HA_REREAD);
 step: a promise by a quorum is read as one by each | worker/ha/base/facts.c | s->quorum_active = s->sync_active && | s->quorum_active = false && s->sync_active &&
 race: a broken watchdog does not matter (D8, and G1 behind it) | worker/ha/election/race.c | if (found & LEAD_NO_WATCHDOG) | if (false) | worker/ha/leader/leader.c | if (s->r->outcome != HA_OUT_OK)@@NL@@		return no_watchdog(s); | (void)no_watchdog;
-bootstrap: a published cluster is taken for a failed one (X45, twice) | worker/ha/bootstrap/bootstrap.c | if (s->m->bootstrap.publish_tried) | if (false) | worker/ha/bootstrap/bootstrap.c | ||@@NL@@		       cluster_init_valid(s->c); | ;
+bootstrap: a published cluster is taken for a failed one (X45, twice) | worker/ha/bootstrap/bootstrap.c | if (s->m->bootstrap.publish_tried) | if (false) | worker/ha/bootstrap/bootstrap.c | || cluster_init_valid(s->c); | ;
 ~ bootstrap: members do not wait while it is not published (X46) | worker/ha/bootstrap/bootstrap.c | bool unpublished = s->c->init_present && s->c->init[0] == '\0'; | bool unpublished = false;
 bootstrap: a directory is compared with an unfinished cluster (X46) | worker/ha/bootstrap/data_directory.c | if (bootstrap_awaited(s)) | if (false)
 ~ bootstrap: reinit copies a cluster that is not published (O) | worker/ha/requests/requests.c | if (!cluster_init_valid(s->c)) | if (false)
