@@ -40,7 +40,7 @@ def box(store):
 
 @pytest.fixture(scope="module")
 def cluster():
-    c = rig.Cluster()
+    c = rig.Cluster(real_time=True)
     try:
         c.up()
         c.wait_settled()

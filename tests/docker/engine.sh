@@ -61,6 +61,11 @@ share_processors() { # of how many processes
 	local group=/sys/fs/cgroup/cpu/docker
 	[ ! -e ${group%/docker}/cpu.shares ] || { mkdir -p $group && echo $((1024 * $1)) >$group/cpu.shares; }
 }
+# The engine leaves its real-time budget in its control group when it exits.
+return_real_time_budget() {
+	local file=/sys/fs/cgroup/cpu/docker/cpu.rt_runtime_us
+	[ ! -e $file ] || echo 0 >$file
+}
 stop_engine() {
 	[ -n "$engine_pid" ] || return 0
 	local running

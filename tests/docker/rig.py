@@ -84,8 +84,10 @@ class Box:
 class Cluster:
     """The compose cluster, of the files in docker/."""
 
-    def __init__(self, *variants, project="demo", version=COMPOSES[0]):
+    def __init__(self, *variants, project="demo", version=COMPOSES[0], real_time=False):
         files = ["docker/compose.yml"] + [f"docker/compose.{v}.yml" for v in variants]
+        if real_time and os.environ.get("PGREGENT_REAL_TIME_BUDGET"):
+            files.append("tests/docker/real-time.yml")
         program = {"v1": ["docker-compose"], "v2": [os.environ["DOCKER"], "compose"]}[version]
         self.argv = [*program, "-p", project] + [x for f in files for x in ("-f", f)]
         self.containers = {}  # compose is slow to start, and is asked once

@@ -11,8 +11,13 @@ cd "$(dirname "$0")/../.." || exit 1
 # The second half runs in a network namespace of its own: the engine's bridges and firewall rules stay there.
 if [ "${1:-}" = inside ]; then
 	ip link set lo up
-	trap 'stop_engine; share_processors 1; exit' EXIT INT TERM
-	start_engine || { tail -n 5 "$dir/log" >&2; exit 99; }
+	trap 'stop_engine; share_processors 1; return_real_time_budget; exit' EXIT INT TERM
+	budget=()
+	if [ -e /sys/fs/cgroup/cpu/cpu.rt_runtime_us ]; then
+		export PGREGENT_REAL_TIME_BUDGET=900000
+		budget=(--cpu-rt-runtime="$PGREGENT_REAL_TIME_BUDGET")
+	fi
+	start_engine "${budget[@]}" || { tail -n 5 "$dir/log" >&2; exit 99; }
 	share_processors 20
 	container_tests ${K:+-k "$K"}
 	exit

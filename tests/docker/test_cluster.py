@@ -160,7 +160,10 @@ def pause(old, new, container):
 
 
 def test_pause_ends_the_lease(cluster, leader):
-    """All processes wake at the same moment: a session may get the answer that was under way, and no other one."""
+    """All processes wake at the same moment: a session may get the answer that was under way, and no other one.
+
+    That holds only if the supervisor runs before the backends, so it needs real-time scheduling."""
+    assert "no real-time scheduling" not in rig.docker("logs", leader[1])
     old = [rig.Writer(leader[2]) for _ in range(8)]
     rig.wait_for("writes", 20, lambda: all(len(w.acks) > 20 for w in old))
     pause(old, [rig.Writer(h) for h in others(leader)], leader[1])
