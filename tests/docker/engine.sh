@@ -61,10 +61,11 @@ share_processors() { # of how many processes
 	local group=/sys/fs/cgroup/cpu/docker
 	[ ! -e ${group%/docker}/cpu.shares ] || { mkdir -p $group && echo $((1024 * $1)) >$group/cpu.shares; }
 }
-# The engine leaves its real-time budget in its control group when it exits.
-return_real_time_budget() {
-	local file=/sys/fs/cgroup/cpu/docker/cpu.rt_runtime_us
-	[ ! -e $file ] || echo 0 >$file
+# An engine leaves its real-time budget behind, in a control group that it shares with the machine's own engine.
+budget_file=/sys/fs/cgroup/cpu/docker/cpu.rt_runtime_us
+budget_before=$(cat $budget_file 2>/dev/null) || budget_before=0
+restore_real_time_budget() {
+	[ ! -e $budget_file ] || echo "$budget_before" >$budget_file
 }
 stop_engine() {
 	[ -n "$engine_pid" ] || return 0

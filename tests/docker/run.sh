@@ -11,7 +11,7 @@ cd "$(dirname "$0")/../.." || exit 1
 # The second half runs in a network namespace of its own: the engine's bridges and firewall rules stay there.
 if [ "${1:-}" = inside ]; then
 	ip link set lo up
-	trap 'stop_engine; share_processors 1; return_real_time_budget; exit' EXIT INT TERM
+	trap 'stop_engine; share_processors 1; restore_real_time_budget; exit' EXIT INT TERM
 	budget=()
 	if [ -e /sys/fs/cgroup/cpu/cpu.rt_runtime_us ]; then
 		export PGREGENT_REAL_TIME_BUDGET=900000
