@@ -31,7 +31,7 @@ prepare() {
 	fail "no login through the pooler: $(cat "$work/error")"
 }
 
-count_orders() { psql -XAt "${pooler[@]}" -c 'SELECT count(*) FROM orders'; }
+count_orders() { timeout 60 psql -XAt "${pooler[@]}" -c 'SELECT count(*) FROM orders'; }
 
 # On a busy machine, the clients need some seconds to log in.
 wait_for_orders() { # more than this number
