@@ -148,7 +148,9 @@ class Machine:
 
     def voters(self):
         done = self.run("pgregent", "nodes")
-        print(self.name, "lists the nodes:", done.stdout, done.stderr)  # shown if the test fails
+        # pytest shows this only if the test fails. In a benchmark it would bury the figures.
+        if "PYTEST_CURRENT_TEST" in os.environ:
+            print(self.name, "lists the nodes:", done.stdout, done.stderr)
         return {words[0] for line in done.stdout.splitlines() if (words := line.split())[3:4] == ["yes"]}
 
 
