@@ -4,7 +4,7 @@
 
 .DEFAULT_GOAL := all
 
-VERSION  := 0.4.0
+VERSION  := 0.5.0
 PREFIX   ?= /usr/local
 DESTDIR  ?=
 CC       ?= gcc

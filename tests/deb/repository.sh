@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # shellcheck disable=SC2154 # run.sh sets them
 # Sourced by run.sh: the repository of make release, signed with a key of the test's own, and served on loopback to the real apt.
-EARLIER_COMMIT=3bb1fa84
+EARLIER_COMMIT=0e334254
 EARLIER_DEB=build/packages/$EARLIER_COMMIT.deb
 web_server=
 
@@ -97,7 +97,7 @@ repository_upgrade() { # suite
 	# The cluster shares a network with the web server, from which Debian's mirror is unreachable.
 	rm "$root/etc/apt/sources.list"
 	need "the repository cannot be served" serve "$1" unshare -n sh -c 'ip link set lo up && exec "$@"' sh
-	network=$web_server part "$1: upgrade from 0.3.0" with_systemd bash /debs/life.sh apt "$VERSION"
+	network=$web_server part "$1: upgrade from 0.4.0" with_systemd bash /debs/life.sh apt "$VERSION"
 }
 
 repository_test() {

@@ -81,7 +81,7 @@ installed-servers:
 integration-debs: $(SERVERS)-servers
 .PHONY: newest-servers installed-servers
 # Released commits, built as they are: whoever runs one comes from there to this tree.
-RELEASED := ef0ced8 49ce6f8 2c97f47 3bb1fa84
+RELEASED := ef0ced8 49ce6f8 2c97f47 3bb1fa84 0e334254
 integration-released: $(RELEASED:%=build/released/%.ready)
 build/released/%.ready:
 	@tests/fetch/build-released.sh $* build/released/$*

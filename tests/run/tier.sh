@@ -81,7 +81,7 @@ check)
 	;;
 test)
 	# quick.txt has the upgrade from the last release only.
-	tests_of_a_release 500 RELEASED=3bb1fa84
+	tests_of_a_release 500 RELEASED=0e334254
 	step "integration tests of quick.txt" tests/run/integration.sh --quick
 	;;
 full)
