@@ -5,9 +5,21 @@
 #define LIBRARY	   "libpq.so.5"
 #define IF_MISSING "This needs PostgreSQL's client library"
 #include "ctl/forward.h"
+#include "ctl/root.h"
 
-FORWARD(PGconn *, PQconnectdbParams, (const char *const *k, const char *const *v, int e), (k, v, e))
-FORWARD(PGPing, PQpingParams, (const char *const *k, const char *const *v, int e), (k, v, e))
+/* For each function that opens a connection. */
+#define FORWARD_GUARDED(result, name)                                                              \
+	result name(const char *const *keys, const char *const *values, int expand)                \
+	{                                                                                          \
+		static __typeof__(&name) real;                                                     \
+		root_guard_libpq(keys, values);                                                    \
+		if (real == NULL)                                                                  \
+			load(#name, &real);                                                        \
+		return real(keys, values, expand);                                                 \
+	}
+
+FORWARD_GUARDED(PGconn *, PQconnectdbParams)
+FORWARD_GUARDED(PGPing, PQpingParams)
 FORWARD(ConnStatusType, PQstatus, (const PGconn *c), (c))
 FORWARD(char *, PQerrorMessage, (const PGconn *c), (c))
 FORWARD(void, PQfinish, (PGconn * c), (c))

@@ -65,7 +65,8 @@ static const struct {
 		"'10 minutes ago'. The old data is kept until --finish. Without options the state\n"
 		"of the restore is shown.\n"
 		"To get one table back, add --copy: the cluster keeps its data, and a temporary\n"
-		"server with the data of that time starts on this node." },
+		"server with the data of that time starts on this node. --copy-back TABLE then\n"
+		"loads the table into the cluster, with the rights of the table's owner." },
 	{ "reinit",
 		"Deletes the member's data directory and clones it again from another member.\n"
 		"--force also cancels an operation that is running on that member.\n"
@@ -106,8 +107,10 @@ static const struct {
 	{ "remove", "Deletes the cluster's keys from the DCS; data directories are kept. Stop all\n"
 		    "members first. Requires -c." },
 	{ "psql", "  psql -d shop -c 'SELECT 1'\n"
-		  "  psql -d shop -- -v ON_ERROR_STOP=1 < dump.sql\n"
-		  "Under root, psql runs as the agent's user, who cannot read root's files." },
+		  "  psql -- -v ON_ERROR_STOP=1 < roles.sql\n"
+		  "Under root, psql runs as the agent's user, who cannot read root's files.\n"
+		  "In a database of an ordinary role, search_path is empty. Change that role's\n"
+		  "tables and load its dumps with its own login: they can run its code." },
 	{ "create-app",
 		"Creates the role NAME with a random password, and a database that it owns.\n"
 		"Prints the password, the connection strings and the certificate authority.\n"

@@ -9,6 +9,7 @@
 #include "common/core/wait.h"
 #include "common/ext/json.h"
 #include "ctl/ctl.h"
+#include "ctl/root.h"
 
 /* A member that is frozen must not hold us before it has taken the connection. */
 #define CONNECT_MS 5000
@@ -103,7 +104,7 @@ json_t *agent_configuration(const struct ctl *c)
 	char dir[LIMIT_PATH];
 	const char *slash = strrchr(c->socket, '/');
 	uid_t me = geteuid();
-	if (slash == NULL || stat(c->socket, &st) < 0 ||
+	if (slash == NULL || lstat(c->socket, &st) < 0 ||
 		!str_copy_n(dir, sizeof(dir), c->socket, (size_t)(slash - c->socket)))
 		return NULL;
 	bool other = me != st.st_uid && seteuid(st.st_uid) == 0;
@@ -111,6 +112,8 @@ json_t *agent_configuration(const struct ctl *c)
 	if (other && seteuid(me) < 0)
 		fail("Could not switch back to user %u: %m", me);
 	local_done(&agent);
+	if (tree != NULL)
+		root_note_configuration(c->socket, tree);
 	return tree;
 }
 

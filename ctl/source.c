@@ -12,6 +12,7 @@
 #include "common/core/wait.h"
 #include "common/model/managed.h"
 #include "common/core/duty.h"
+#include "common/core/file_user.h"
 #include "common/core/str.h"
 #include "common/dcs/etcd/embedded/embedded.h"
 #include "common/ext/json.h"
@@ -19,6 +20,7 @@
 #include "common/model/stores.h"
 #include "ctl/ctl.h"
 #include "ctl/groups.h"
+#include "ctl/root.h"
 
 #define SOCKET_WAIT_MS 15000
 
@@ -166,7 +168,7 @@ static void search_dir(const char *dir, const char *scope, const char *name, str
 			(n > 0 && (strncmp(e->d_name, scope, n) != 0 || e->d_name[n] != '.')) ||
 			(name != NULL && strcmp(e->d_name + n + 1, name) != 0) ||
 			!str_format(path, sizeof(path), "%s/%s/api.sock", dir, e->d_name) ||
-			stat(path, &st) != 0 || !S_ISSOCK(st.st_mode))
+			lstat(path, &st) != 0 || !S_ISSOCK(st.st_mode))
 			continue;
 		/* In a directory that everybody may write, only our own or root's counts. */
 		if (st.st_uid != geteuid() && st.st_uid != 0 && geteuid() != 0 &&
@@ -285,6 +287,7 @@ void source_open(struct ctl *c)
 	c->store_named = names_store(&c->local);
 	local_fit(&c->local, NULL);
 	c->tree = json_is_object(c->local.tree) ? json_deep_copy(c->local.tree) : json_object();
+	root_note_configuration(c->local.path, c->tree);
 	if (c->dcs_url != NULL)
 		apply_dcs_url(c);
 	c->store = dcs_choose(c->tree, c->backend, others, sizeof(others), &err) == ERR_OK;
@@ -380,8 +383,10 @@ void source_connect(struct ctl *c, const char *scope)
 			ns != NULL ? ns : DEFAULT_NAMESPACE) ||
 		!str_copy(c->dcs_scope, sizeof(c->dcs_scope), scope))
 		fail("Cluster name %s is longer than %d bytes", scope, LIMIT_NAME - 1);
+	struct file_user before = file_user_enter();
 	if (dcs_open(&c->dcs, &cfg, &c->loop, c->http, &err) != ERR_OK)
 		fail("%s", err.text);
+	file_user_leave(before);
 }
 
 /* On a node whose agent is down, the agent's file leads to the DCS and to the other members. */
@@ -459,8 +464,10 @@ static void submit(struct ctl *c, const struct dcs_op *op, struct pending *w)
 	/* The store ends every operation by its budget; this bound is for a fault in it. */
 	int64_t timeout_ms =
 		3 * source_timing_ms(c, "retry_timeout", DEFAULT_RETRY_TIMEOUT_S * 1000) + 5000;
+	struct file_user before = file_user_enter();
 	(void)dcs_submit(c->dcs, op, on_done, w);
 	enum err_code rc = wait_in_loop(&c->loop, &w->done, timeout_ms, &err);
+	file_user_leave(before);
 	if (rc == ERR_TIMEOUT)
 		fail("%s does not answer", c->told);
 	if (rc != ERR_OK)

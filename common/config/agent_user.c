@@ -11,6 +11,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "common/core/file_user.h"
 #include "common/core/invariant.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
@@ -82,6 +83,21 @@ void agent_user_guess(const char *path, const json_t *tree, struct agent_user *o
 		uid = agent_user_owning(json_path_text(tree, "raft.data_dir"));
 	if (uid != 0 || agent_user_named("postgres", out, NULL) != ERR_OK)
 		agent_user_with_id(uid != 0 ? uid : NOBODY, out);
+}
+
+bool agent_user_decides(const char *path, const json_t *tree)
+{
+	return !is_caller(agent_user_owning(path)) || json_is_true(json_path(tree, "raft.managed"));
+}
+
+/* Root needs none of its own groups. Without capabilities it can change neither them nor its IDs.
+ */
+void agent_user_opens_files(const struct agent_user *user)
+{
+	if (geteuid() != 0)
+		return;
+	(void)!initgroups(user->name, user->gid);
+	file_user_set((struct file_user){ user->uid, user->gid });
 }
 
 bool agent_user_become(const struct agent_user *user)

@@ -26,6 +26,12 @@ uid_t agent_user_owning(const char *path);
  * else postgres, else nobody. path and tree may be NULL. */
 void agent_user_guess(const char *path, const json_t *tree, struct agent_user *out);
 
+/* Whether a user other than root and the caller of sudo decides what that configuration's paths
+ * lead to, as the owner of its file or of the state directory of pgregent init. */
+bool agent_user_decides(const char *path, const json_t *tree);
+/* Makes it the user of common/core/file_user.h, if the process is root. */
+void agent_user_opens_files(const struct agent_user *user);
+
 /* Both do nothing in a process that root has not started, and return false with errno. */
 /* Takes the user's IDs for good. */
 MUST_USE bool agent_user_become(const struct agent_user *user);

@@ -11,6 +11,7 @@
 
 #include "common/core/clock.h"
 #include "common/core/limits.h"
+#include "common/core/file_user.h"
 #include "common/core/log.h"
 #include "common/core/str.h"
 #include "common/ext/http_call.h"
@@ -153,7 +154,10 @@ static void act(struct http *h, curl_socket_t fd, int events)
 	int running;
 	bool connecting = http_pace_connecting(h);
 	int64_t began_ms = clock_boot_ms();
+	/* libcurl opens the certificates and keys of a request here. */
+	struct file_user before = file_user_enter();
 	CURLMcode rc = curl_multi_socket_action(h->multi, fd, events, &running);
+	file_user_leave(before);
 	if (connecting)
 		http_pace_worked(h, began_ms);
 	if (rc != CURLM_OK)

@@ -30,3 +30,5 @@ void restore_copy_make(struct follower *f, const char *target, int64_t timeline)
 void restore_copy_remove(struct follower *f);
 json_t *restore_copy_gather(struct follower *f); /* by the name of the member; a new reference */
 void restore_copy_print(const struct follower *f, json_t *copies);
+/* copy_back.c */
+void restore_copy_back(struct ctl *c, const struct args *a, struct view *v);

@@ -561,6 +561,8 @@ void cmd_restore(struct ctl *c, const struct args *a)
 	follow_open(&r.f, c, a, "restore", &r.v);
 	if (args_has(a, "copy"))
 		make_copy(&r);
+	else if (args_has(a, "copy-back"))
+		restore_copy_back(c, a, &r.v);
 	else if (args_has(a, "remove-copy"))
 		restore_copy_remove(&r.f);
 	else if (args_has(a, "to"))

@@ -9,6 +9,7 @@
 #include "common/ext/json.h"
 #include "common/model/temporary_copy.h"
 #include "ctl/backup/backup.h"
+#include "ctl/backup/copy_login.h"
 #include "ctl/follow.h"
 #include "ctl/operations.h"
 
@@ -63,30 +64,6 @@ static void add_own_command(const struct follower *f, const char *command, struc
 		backup_add_word(line, f->a->words[0], false);
 }
 
-/* A client program takes a name with an equals sign or a colon for a connection string. */
-static void add_database(const char *name, struct buf *line)
-{
-	AUTO(buf) setting = BUF_INIT(4 * COPY_DATABASE_BYTES);
-	buf_adds(&setting, "dbname='");
-	for (const char *c = name; *c != '\0'; c++)
-		buf_addf(&setting, "%s%c", *c == '\'' || *c == '\\' ? "\\" : "", *c);
-	buf_adds(&setting, "'");
-	backup_add_word(line, "-d", false);
-	backup_add_word(line, strpbrk(name, "=:") != NULL ? buf_str(&setting) : name, false);
-}
-
-static void add_client(
-	const json_t *copy, const char *program, const char *database, struct buf *line)
-{
-	char path[LIMIT_PATH];
-	put_format(path, sizeof(path), "%s/%s", member_str(copy, COPY_BIN_DIR), program);
-	const char *const words[] = { path, "-h", member_str(copy, COPY_HOST), "-p",
-		member_str(copy, COPY_PORT), "-U", member_str(copy, COPY_USER) };
-	for (unsigned i = 0; i < ARRAY_LEN(words); i++)
-		backup_add_word(line, words[i], false);
-	add_database(database, line);
-}
-
 /* Returns the database for the examples. */
 static const char *print_databases(const json_t *copy)
 {
@@ -105,24 +82,36 @@ static const char *print_databases(const json_t *copy)
 	return first != NULL ? first : "template1";
 }
 
+static void add_copy_command(const struct follower *f, const char *command, const char *words,
+	const json_t *member, struct buf *line)
+{
+	add_own_command(f, command, line);
+	buf_adds(line, words);
+	if (str_eq(member_str(member, "name"), copy_login_own_member(f->c)))
+		return;
+	backup_add_word(line, "--member", false);
+	backup_add_word(line, member_str(member, "name"), false);
+}
+
+/* Root will run these commands, so they name no program that the agent's user has chosen. */
 static void print_commands(const struct follower *f, const json_t *member, const json_t *copy)
 {
 	AUTO(buf) psql = BUF_INIT(LINE_BYTES);
-	AUTO(buf) dump = BUF_INIT(LINE_BYTES);
 	AUTO(buf) load = BUF_INIT(LINE_BYTES);
 	AUTO(buf) removal = BUF_INIT(LINE_BYTES);
 	const char *database = print_databases(copy);
-	add_client(copy, "psql", database, &psql);
-	add_client(copy, "pg_dump", database, &dump);
-	add_own_command(f, "psql", &load);
-	backup_add_word(&load, "-d", false);
+	add_copy_command(f, "psql", " --copy", member, &psql);
+	backup_add_word(&psql, "-d", false);
+	backup_add_word(&psql, database, false);
+	add_copy_command(f, "restore", " --copy-back TABLE", member, &load);
+	backup_add_word(&load, "--database", false);
 	backup_add_word(&load, database, false);
 	add_own_command(f, "restore", &removal);
 	printf("\nConnect to it on %s, as root or as the agent's user:\n  %s\n",
 		member_str(member, "name"), buf_str(&psql));
 	printf("Copy a dropped table back into the cluster, with its name in place of TABLE:\n"
-	       "  %s -t TABLE | %s -- -q -1 -v ON_ERROR_STOP=1 -o /dev/null\n",
-		buf_str(&dump), buf_str(&load));
+	       "  %s\n",
+		buf_str(&load));
 	printf("If the table still exists, run CREATE TABLE old_rows AS TABLE name in the copy, "
 	       "and "
 	       "copy that back.\n");
@@ -208,8 +197,7 @@ static const json_t *named_member(const struct follower *f)
 /* The copy has only a Unix socket, so it is of most use on the node on which the user works. */
 static const json_t *choose_member(const struct follower *f)
 {
-	const char *here = f->c->socket_member[0] != '\0' ? f->c->socket_member
-							  : json_path_or_empty(f->c->tree, "name");
+	const char *here = copy_login_own_member(f->c);
 	const json_t *member = named_member(f);
 	member = member != NULL ? member : member_find(f->v, here);
 	for (size_t i = 0; member == NULL && i < json_array_size(members(f)); i++) {

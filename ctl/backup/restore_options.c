@@ -54,6 +54,16 @@ int64_t restore_option_timeline(const struct args *a)
 void restore_check_options(const struct args *a)
 {
 	bool copy = args_has(a, "copy"), removes = args_has(a, "remove-copy");
+	if (args_has(a, "copy-back")) {
+		for (unsigned i = 0; i < a->given_count; i++) {
+			static const char *const allowed[] = { "copy-back", "database", "member",
+				"force", NULL };
+			if (!str_among(a->given[i].opt->name, allowed))
+				fail_usage("Option '--copy-back' cannot be given with --%s.",
+					a->given[i].opt->name);
+		}
+		return;
+	}
 	if (args_has(a, "to") + args_has(a, "undo") + args_has(a, "finish") > 1)
 		fail_usage("Only one of --to, --undo and --finish is allowed.");
 	if (args_has(a, "format") &&

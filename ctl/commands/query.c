@@ -10,6 +10,7 @@
 #include "ctl/ctl.h"
 #include "ctl/groups.h"
 #include "ctl/sql/login.h"
+#include "ctl/sql/shield.h"
 
 #define SQL_MAX	    1048576
 #define COLUMNS_MAX 1664 /* PostgreSQL's own bound for a target list */
@@ -166,21 +167,34 @@ static const json_t *target(const struct query *q)
 	return NULL;
 }
 
-static PGconn *connect_to(const struct query *q, const json_t *m)
+static PGconn *open_with(const struct query *q, const json_t *m, const char *options)
 {
 	char port[16];
 	if (q->login != NULL) {
 		bool named = q->database != NULL || getenv("PGDATABASE") != NULL;
 		return login_open(q->login, m, named ? q->database : login_database(q->login),
-			"Patroni ctl", NULL);
+			"Patroni ctl", options);
 	}
 	put_format(port, sizeof(port), "%lld",
 		(long long)json_integer_value(json_object_get(m, "port")));
 	/* What is NULL is left to libpq: its environment and ~/.pgpass. */
 	const struct sql_word words[] = { { "host", member_str(m, "host") }, { "port", port },
 		{ "user", q->user }, { "password", q->password }, { "dbname", q->database },
-		{ "fallback_application_name", "Patroni ctl" }, { "connect_timeout", "5" }, { 0 } };
+		{ "fallback_application_name", "Patroni ctl" }, { "connect_timeout", "5" },
+		{ "options", options }, { 0 } };
 	return sql_open(NULL, words);
+}
+
+/* With a login of the caller's own, patronictl leaves the session as Patroni's program does. */
+static PGconn *connect_to(const struct ctl *c, const struct query *q, const json_t *m)
+{
+	AUTO(buf) options = BUF_INIT(SHIELD_OPTIONS_BYTES);
+	PGconn *conn = open_with(q, m, NULL);
+	if (PQstatus(conn) != CONNECTION_OK || (c->as_patronictl && q->login == NULL) ||
+		!shield_options(conn, NULL, &options))
+		return conn;
+	PQfinish(conn);
+	return open_with(q, m, buf_str(&options));
 }
 
 /* Only these roles are asked of the server itself; the leader is whoever holds the key. */
@@ -236,7 +250,7 @@ static bool query_once(
 	else if (q->role != NULL)
 		put_format(note, sizeof(note), "No connection to role %s is available", q->role);
 	const json_t *m = target(q);
-	PGconn *conn = m != NULL ? connect_to(q, m) : NULL;
+	PGconn *conn = m != NULL ? connect_to(c, q, m) : NULL;
 	if (conn == NULL) {
 		print_note(note, format, delimiter);
 		return false;
@@ -261,7 +275,6 @@ static void choose_login(const struct ctl *c, struct query *q)
 	if (!login_is_of_init(&login) || q->password != NULL ||
 		(user != NULL && !str_eq(user, login_superuser(&login))))
 		return;
-	login_leave_root(c, &login);
 	q->login = &login;
 }
 

@@ -9,6 +9,7 @@
 
 #include "common/config/agent_user.h"
 #include "common/config/params.h"
+#include "common/core/file_user.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
 #include "common/status/catalogue.h"
@@ -35,7 +36,9 @@ int doctor_read_tail(const char *path, size_t max_bytes, struct buf *out, bool *
 {
 	struct stat st;
 	char chunk[8192];
+	struct file_user before = file_user_enter();
 	AUTO_FD fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK | O_NOCTTY);
+	file_user_leave(before);
 	if (fd < 0 || fstat(fd, &st) < 0)
 		return errno;
 	if (!S_ISREG(st.st_mode))

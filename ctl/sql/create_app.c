@@ -3,7 +3,6 @@
  * was ever printed. Part of pgregentctl. */
 #include <stdlib.h>
 #include <string.h>
-#include <sys/random.h>
 
 #include "common/config/connection.h"
 #include "common/core/runfile.h"
@@ -16,7 +15,6 @@
 #include "ctl/sql/app.h"
 
 #define NAME_BYTES_MAX 63
-#define PASSWORD_CHARS 32
 #define SQL_BYTES      2048
 #define CA_BYTES       (1024 * 1024)
 #define MARK	       "created by pgregentctl create-app"
@@ -142,22 +140,10 @@ static void create(const struct run *r)
 	}
 }
 
-/* Letters and digits need no quotes in a shell, a URL or a file of settings. */
-static void make_password(char out[static PASSWORD_CHARS + 1])
-{
-	static const char alphabet[] = "abcdefghijkmnpqrstuvwxyz23456789";
-	unsigned char random[PASSWORD_CHARS];
-	if (getrandom(random, sizeof(random), 0) != (ssize_t)sizeof(random))
-		fail("Could not get random bytes for the password: %m");
-	for (unsigned i = 0; i < PASSWORD_CHARS; i++)
-		out[i] = alphabet[random[i] % (sizeof(alphabet) - 1)];
-	out[PASSWORD_CHARS] = '\0';
-}
-
 static void set_password(struct run *r)
 {
 	AUTO(buf) sql = BUF_INIT(SQL_BYTES);
-	make_password(r->password);
+	login_make_password(r->password);
 	AUTO_FREE char *verifier =
 		PQencryptPasswordConn(r->conn, r->password, r->app.role, "scram-sha-256");
 	if (verifier == NULL)
@@ -258,7 +244,6 @@ void cmd_create_app(struct ctl *c, const struct args *a)
 	const json_t *leader = login_await_leader(c, scope, &v);
 	json_auto_t *connection = connect_describe(c, scope);
 	login_read(c, &login);
-	login_leave_root(c, &login);
 	r.conn = login_require(&login, leader, login_database(&login), "pgregentctl", OPTIONS);
 	json_auto_t *authority = read_authority(&login);
 	plan(&r, args_has(a, "new-password"));

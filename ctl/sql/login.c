@@ -1,15 +1,15 @@
 /* See login.h. */
 #include "ctl/sql/login.h"
 
-#include <pwd.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/random.h>
 #include <unistd.h>
 
-#include "common/config/agent_user.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
 #include "common/model/managed.h"
+#include "ctl/root.h"
 
 #define LEADER_WAIT_MS 30000
 #define LEADER_POLL_MS 250
@@ -41,20 +41,6 @@ const char *login_database(const struct login *l)
 	return name != NULL ? name : "postgres";
 }
 
-void login_leave_root(const struct ctl *c, const struct login *l)
-{
-	struct agent_user user;
-	if (getuid() != 0)
-		return;
-	agent_user_guess(c->store ? c->local.path : c->socket, l->tree, &user);
-	if (!agent_user_become(&user))
-		fail("Could not switch to the user %s: %m", user.name);
-	/* libpq looks for its default files there, and fails if it may not. */
-	const struct passwd *entry = getpwuid(user.uid);
-	if (setenv("HOME", entry != NULL ? entry->pw_dir : "/", 1) < 0)
-		fail("Could not set HOME: %m");
-}
-
 /* host NULL is libpq's own directory of sockets. */
 static PGconn *open_as(struct login *l, const char *host, const char *role, const char *database,
 	const char *application, const char *options)
@@ -70,7 +56,9 @@ static PGconn *open_as(struct login *l, const char *host, const char *role, cons
 	l->words[count++] = (struct sql_word){ "user", role };
 	/* An older libpq refuses a parameter that it does not know, even without a value. */
 	for (unsigned i = 0; i < ARRAY_LEN(copied); i++) {
-		const char *value = json_path_text(section, copied[i]);
+		const char *value = l->role != NULL && str_eq(copied[i], "password")
+					    ? l->password
+					    : json_path_text(section, copied[i]);
 		if (value != NULL)
 			l->words[count++] = (struct sql_word){ copied[i], value };
 	}
@@ -115,19 +103,22 @@ static bool listens_on_loopback(const struct login *l)
 PGconn *login_open(struct login *l, const json_t *member, const char *database,
 	const char *application, const char *options)
 {
-	const char *host = member_str(member, "host"), *superuser = login_superuser(l);
+	const char *host = member_str(member, "host"),
+		   *role = l->role != NULL ? l->role : login_superuser(l);
 	bool here = is_this_node(l, member);
 	bool by_socket = document_is_on(json_object_get(l->tree, "postgresql"), "use_unix_socket");
 	const struct {
 		bool applies;
 		const char *host, *role;
 	} ways[] = {
-		{ here && by_socket, socket_dir(l), superuser },
-		{ true, host, superuser },
-		{ here && !by_socket && listens_on_loopback(l), "localhost", superuser },
-		{ json_is_true(json_path(l->tree, "raft.adopted")), host, ADMIN_ROLE },
+		{ here && by_socket, socket_dir(l), role },
+		{ true, host, role },
+		{ here && !by_socket && listens_on_loopback(l), "localhost", role },
+		{ l->role == NULL && json_is_true(json_path(l->tree, "raft.adopted")), host,
+			ADMIN_ROLE },
 	};
 	PGconn *first = NULL;
+	root_leave();
 	/* These variables would lead to another server than the member. */
 	(void)unsetenv("PGSERVICE");
 	(void)unsetenv("PGHOSTADDR");
@@ -142,10 +133,10 @@ PGconn *login_open(struct login *l, const json_t *member, const char *database,
 			PQfinish(first);
 			return conn;
 		}
-		if (first == NULL)
-			first = conn;
-		else
-			PQfinish(conn);
+		/* For another role, the socket's peer authentication is bound to fail. */
+		bool explains = first == NULL || (l->role != NULL && ways[i].host == host);
+		PQfinish(explains ? first : conn);
+		first = explains ? conn : first;
 	}
 	return first;
 }
@@ -164,6 +155,39 @@ PGconn *login_require(struct login *l, const json_t *member, const char *databas
 		fail("Could not log in to %s as %s: %.*s", member_str(member, "name"),
 			login_superuser(l), (int)strcspn(why, "\n"), why);
 	return conn;
+}
+
+/* Letters and digits need no quotes in a shell, a URL or a file of settings. */
+void login_make_password(char out[static PASSWORD_CHARS + 1])
+{
+	static const char alphabet[] = "abcdefghijkmnpqrstuvwxyz23456789";
+	unsigned char random[PASSWORD_CHARS];
+	if (getrandom(random, sizeof(random), 0) != (ssize_t)sizeof(random))
+		fail("Could not get random bytes for the password: %m");
+	for (unsigned i = 0; i < PASSWORD_CHARS; i++)
+		out[i] = alphabet[random[i] % (sizeof(alphabet) - 1)];
+	out[PASSWORD_CHARS] = '\0';
+}
+
+void login_set_variable(const char *name, const char *value)
+{
+	if ((value != NULL ? setenv(name, value, 1) : unsetenv(name)) < 0)
+		fail("Could not set %s: %m", name);
+}
+
+void login_export(const struct sql_word *words)
+{
+	static const char *const variables[][2] = { { "host", "PGHOST" }, { "port", "PGPORT" },
+		{ "user", "PGUSER" }, { "password", "PGPASSWORD" }, { "sslmode", "PGSSLMODE" },
+		{ "sslrootcert", "PGSSLROOTCERT" }, { "sslcert", "PGSSLCERT" },
+		{ "sslkey", "PGSSLKEY" }, { "sslcrl", "PGSSLCRL" }, { "sslcrldir", "PGSSLCRLDIR" },
+		{ "gssencmode", "PGGSSENCMODE" }, { "channel_binding", "PGCHANNELBINDING" } };
+	for (const struct sql_word *w = words; w->key != NULL; w++) {
+		for (unsigned i = 0; i < ARRAY_LEN(variables); i++) {
+			if (str_eq(w->key, variables[i][0]))
+				login_set_variable(variables[i][1], w->value);
+		}
+	}
 }
 
 static const json_t *running_leader(const struct view *v)

@@ -1,5 +1,5 @@
 /* psql: PostgreSQL's own psql on the leader, as the superuser. Part of pgregentctl. */
-#include <limits.h>
+#include <getopt.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -7,62 +7,59 @@
 #include "common/config/validate/program.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
+#include "ctl/backup/copy_login.h"
+#include "ctl/root.h"
 #include "ctl/sql/login.h"
+#include "ctl/sql/shield.h"
 #include "ctl/terminal/detached.h"
 
-static void set_variable(const char *name, const char *value)
+#define ARGV_MAX (1 + 2 * ARGS_GIVEN_MAX + ARGS_WORDS_MAX + 1)
+
+struct session {
+	const char *database, *user; /* NULL = the default */
+};
+
+/* psql's own arguments take precedence over ours. The options are those that have a value. */
+static struct session read_session(const struct args *a)
 {
-	if ((value != NULL ? setenv(name, value, 1) : unsetenv(name)) < 0)
-		fail("Could not set %s: %m", name);
+	static const char *const with_value[] = { "command", "file", "field-separator", "host",
+		"log-file", "output", "port", "pset", "record-separator", "table-attr", "set",
+		"variable" };
+	static char *words[ARGV_MAX] = { "psql" };
+	struct option options[ARRAY_LEN(with_value) + 3] = { { "dbname", 1, NULL, 'd' },
+		{ "username", 1, NULL, 'U' } };
+	struct session s = { NULL, NULL };
+	int count = 1;
+	for (unsigned i = 0; i < ARRAY_LEN(with_value); i++)
+		options[2 + i] = (struct option){ with_value[i], 1, NULL, 'c' };
+	for (unsigned i = a->word_count - a->words_after_dashes; i < a->word_count; i++)
+		words[count++] = (char *)a->words[i];
+	for (int letter; (letter = getopt_long(count, words, ":c:d:f:F:h:L:o:p:P:R:T:U:v:", options,
+				  NULL)) != -1;) {
+		s.database = letter == 'd' ? optarg : s.database;
+		s.user = letter == 'U' ? optarg : s.user;
+	}
+	if (s.database == NULL && optind < count)
+		s.database = words[optind++];
+	if (s.user == NULL && optind < count)
+		s.user = words[optind];
+	s.database = s.database != NULL ? s.database : args_value(a, "dbname");
+	s.database = s.database != NULL ? s.database : getenv("PGDATABASE");
+	return s;
 }
 
-/* Root's other variables may hold secrets, and name files that only root can use. HOME is
- * already the user's. */
-static bool is_harmless(const char *entry)
+/* Takes the connection. The options also stay in effect after a \connect. */
+static void export_session(PGconn *conn, struct session s)
 {
-	static const char *const beginnings[] = { "HOME=", "PATH=", "TERM=", "COLUMNS=", "LANG=",
-		"LC_", "TZ=", "PAGER=", "LESS=", "EDITOR=", "VISUAL=", "PSQL_PAGER=",
-		"PSQL_EDITOR=", "PGDATABASE=", "PGOPTIONS=", "PGAPPNAME=", "PGTZ=",
-		"PGCLIENTENCODING=", "PGCONNECT_TIMEOUT=" };
-	for (unsigned i = 0; i < ARRAY_LEN(beginnings); i++) {
-		if (str_starts(entry, beginnings[i]))
-			return true;
-	}
-	return false;
-}
-
-static void forget_root(void)
-{
-	json_auto_t *dropped = json_array();
-	char dir[PATH_MAX];
-	for (char **entry = environ; *entry != NULL; entry++) {
-		if (!is_harmless(*entry))
-			json_array_append_new(
-				dropped, json_stringn_nocheck(*entry, strcspn(*entry, "=")));
-	}
-	for (size_t i = 0; i < json_array_size(dropped); i++)
-		(void)unsetenv(json_string_value(json_array_get(dropped, i)));
-	/* psql complains of a working directory that it cannot enter, such as /root. */
-	if ((getcwd(dir, sizeof(dir)) == NULL || access(dir, X_OK) < 0) && chdir("/") < 0)
-		fail("Could not change to the directory /: %m");
-}
-
-/* In the environment no password shows in ps, and psql's own options and \connect still work. */
-static void export_login(const struct login *l, const char *database)
-{
-	static const char *const variables[][2] = { { "host", "PGHOST" }, { "port", "PGPORT" },
-		{ "user", "PGUSER" }, { "password", "PGPASSWORD" }, { "sslmode", "PGSSLMODE" },
-		{ "sslrootcert", "PGSSLROOTCERT" }, { "sslcert", "PGSSLCERT" },
-		{ "sslkey", "PGSSLKEY" }, { "sslcrl", "PGSSLCRL" }, { "sslcrldir", "PGSSLCRLDIR" },
-		{ "gssencmode", "PGGSSENCMODE" }, { "channel_binding", "PGCHANNELBINDING" } };
-	for (const struct sql_word *w = l->words; w->key != NULL; w++) {
-		for (unsigned i = 0; i < ARRAY_LEN(variables); i++) {
-			if (str_eq(w->key, variables[i][0]))
-				set_variable(variables[i][1], w->value);
-		}
-	}
-	if (database != NULL || getenv("PGDATABASE") == NULL)
-		set_variable("PGDATABASE", database != NULL ? database : login_database(l));
+	AUTO(buf) options = BUF_INIT(SHIELD_OPTIONS_BYTES);
+	if (shield_options(conn, s.user, &options) && isatty(STDERR_FILENO))
+		(void)fputs(
+			"Note: search_path is empty, so that no function of the database's owner "
+			"runs in place of a built-in one. Write names with their schema.\n",
+			stderr);
+	PQfinish(conn);
+	login_set_variable("PGOPTIONS", buf_str(&options));
+	login_set_variable("PGDATABASE", s.database);
 }
 
 /* Whether psql will ask for statements, instead of running those of an option. */
@@ -78,37 +75,58 @@ static bool is_interactive(const char *const *argv)
 	return true;
 }
 
-static const json_t *choose_member(struct ctl *c, const struct args *a, struct view *v)
+static void export_member(
+	struct ctl *c, const struct args *a, const char *scope, struct view *v, struct login *l)
 {
-	unsigned own_words = a->word_count - a->words_after_dashes;
 	const char *name = args_value(a, "member");
-	if (own_words > 1)
-		fail_usage("Got unexpected extra argument (%s); put the arguments of psql after --",
-			a->words[1]);
-	const char *scope = source_scope(c, own_words > 0 ? a->words[0] : NULL);
-	source_read(c, scope, v);
-	if (name == NULL)
-		return login_await_leader(c, scope, v);
-	if (member_find(v, name) == NULL)
+	const json_t *member =
+		name != NULL ? member_find(v, name) : login_await_leader(c, scope, v);
+	if (member == NULL)
 		fail("The cluster %s has no member %s", v->scope, name);
-	return member_find(v, name);
+	root_leave();
+	root_forget_environment();
+	struct session s = read_session(a);
+	s.database = s.database != NULL ? s.database : login_database(l);
+	PGconn *conn = login_require(l, member, login_database(l), "pgregentctl", NULL);
+	/* If the second login fails, psql tries the way that has worked, and reports the error. */
+	struct login working = *l;
+	if (!str_eq(s.database, login_database(l))) {
+		PQfinish(conn);
+		conn = login_open(l, member, s.database, "pgregentctl", NULL);
+	}
+	login_export(working.words);
+	export_session(conn, s);
+}
+
+static void export_copy(struct ctl *c, const struct args *a, const struct view *v)
+{
+	struct session s = read_session(a);
+	AUTO(copy_login) copy = copy_login_open(c, v, args_value(a, "member"), s.database);
+	root_forget_environment();
+	s.database = copy.database;
+	s.user = s.user != NULL ? s.user : copy.owner;
+	copy_login_admit(&copy, copy.owner);
+	copy_login_export(&copy, copy.owner);
+	export_session(copy_login_connect(&copy, NULL), s);
 }
 
 void cmd_psql(struct ctl *c, const struct args *a)
 {
-	static const char *argv[1 + 2 * ARGS_GIVEN_MAX + ARGS_WORDS_MAX + 1];
+	static const char *argv[ARGV_MAX];
 	struct view v;
 	struct login login;
 	char program[LIMIT_PATH];
-	unsigned count = 0;
-	bool was_root = getuid() == 0;
-	const json_t *member = choose_member(c, a, &v);
+	unsigned count = 0, own_words = a->word_count - a->words_after_dashes;
+	if (own_words > 1)
+		fail_usage("Got unexpected extra argument (%s); put the arguments of psql after --",
+			a->words[1]);
+	const char *scope = source_scope(c, own_words > 0 ? a->words[0] : NULL);
+	source_read(c, scope, &v);
 	login_read(c, &login);
-	login_leave_root(c, &login);
-	if (was_root)
-		forget_root();
-	PQfinish(login_require(&login, member, login_database(&login), "pgregentctl", NULL));
-	export_login(&login, args_value(a, "dbname"));
+	if (args_has(a, "copy"))
+		export_copy(c, a, &v);
+	else
+		export_member(c, a, scope, &v, &login);
 	const char *bin_dir = json_path_text(login.tree, "postgresql.bin_dir");
 	if (!program_find(bin_dir, "psql", program, sizeof(program)) &&
 		!program_find(NULL, "psql", program, sizeof(program)))
@@ -123,7 +141,7 @@ void cmd_psql(struct ctl *c, const struct args *a)
 	}
 	for (unsigned i = a->word_count - a->words_after_dashes; i < a->word_count; i++)
 		argv[count++] = a->words[i];
-	if (!was_root) {
+	if (!root_has_started_us()) {
 		execv(program, (char *const *)argv);
 		fail("Could not execute %s: %m", program);
 	}

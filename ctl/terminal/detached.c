@@ -67,13 +67,18 @@ static void take_keyboard(struct relay *r)
 	r->has_keyboard = tcsetattr(STDIN_FILENO, TCSADRAIN, &raw) == 0;
 }
 
-static bool enter_own_session(const void *arg)
+bool detached_leave_session(void)
 {
-	const struct relay *r = arg;
 	/* Root's shell may have left further descriptors open. */
 	for (int fd = STDERR_FILENO + 1; fd < INHERITED_FD_MAX; fd++)
 		(void)fcntl(fd, F_SETFD, FD_CLOEXEC);
-	return setsid() >= 0 && (r->slave < 0 || ioctl(r->slave, TIOCSCTTY, 0) == 0);
+	return setsid() >= 0;
+}
+
+static bool enter_own_session(const void *arg)
+{
+	const struct relay *r = arg;
+	return detached_leave_session() && (r->slave < 0 || ioctl(r->slave, TIOCSCTTY, 0) == 0);
 }
 
 static bool copy_output(const struct relay *r)

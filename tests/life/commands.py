@@ -216,8 +216,8 @@ def restore_copy(site: Site) -> Order | None:
     host = site.any_node()
 
     def record(command: Command) -> None:
-        if psql := re.search(r"(?m)^  (\S+/psql .*) -d ", command.output):
-            found = host.type(*psql[1].split(), "-d", DATABASE, "-Atc", "SELECT coalesce(max(n), 0) FROM journal")
+        if psql := re.search(r"(?m)^  (pgregentctl .*psql --copy.*) -d ", command.output):
+            found = host.type(*psql[1].split(), "-d", DATABASE, "--", "-Atc", "SELECT coalesce(max(n), 0) FROM journal")
             if (int(found.output) if found.ok else ABSENT) not in site.ledger.heads_at(DATABASE, at):
                 raise Violation(f"the copy of {command.line} does not end with a transaction of that time: {found.output}")
     return Order(host, ["pgregentctl", "restore", "--to", stamp(at), "--copy"], promised=can_restore(site), record=record, keeps_unlogged=True)

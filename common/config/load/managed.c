@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "common/config/load/local.h"
+#include "common/config/load/shared.h"
 #include "common/config/quantity.h"
 #include "common/core/fd.h"
 #include "common/core/limits.h"
@@ -26,7 +27,7 @@ void managed_fill_raft(json_t *tree)
 		json_object_set_new(raft, "certificate_lifetime", json_integer(seconds));
 	if (dir == NULL || !str_format(path, sizeof(path), "%s/" RAFT_PARTNERS_FILE, dir))
 		return;
-	json_auto_t *known = json_load_file(path, 0, NULL);
+	json_auto_t *known = shared_load_json(path);
 	if (json_is_array(json_object_get(known, "partner_addrs")) &&
 		json_is_integer(json_object_get(known, "voters"))) {
 		json_object_set(raft, "partner_addrs", json_object_get(known, "partner_addrs"));

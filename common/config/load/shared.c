@@ -3,6 +3,8 @@
 
 #include <arpa/inet.h>
 #include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -232,13 +234,25 @@ void shared_apply(json_t *tree, const json_t *shared)
 	fill_names(tree, shared);
 }
 
+json_t *shared_load_json(const char *path)
+{
+	AUTO_FD fd = open(path, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
+	FILE *file = fd >= 0 ? fdopen(fd, "r") : NULL;
+	if (file == NULL)
+		return NULL;
+	fd = -1; /* The stream owns it now. */
+	json_t *doc = json_loadf(file, 0, NULL);
+	(void)fclose(file);
+	return doc;
+}
+
 /* Until pgregent-store has written a missing file again, archiving goes on by the node's copy of
  * the registry. The pooler waits for its password. */
 static json_t *backup_of_registry(const char *dir)
 {
 	char path[LIMIT_PATH];
 	json_auto_t *registry = str_format(path, sizeof(path), "%s/" REGISTRY_FILE, dir)
-					? json_load_file(path, 0, NULL)
+					? shared_load_json(path)
 					: NULL;
 	json_t *settings = json_incref(json_object_get(registry, "settings"));
 	json_object_del(settings, "pooler");
@@ -258,7 +272,7 @@ enum err_code shared_read(const json_t *tree, json_t **out, struct err *err)
 		return ERR_OK;
 	bool missing =
 		access(path, F_OK) != 0 && (errno == ENOENT || errno == EACCES || errno == ENOTDIR);
-	json_auto_t *shared = missing ? backup_of_registry(dir) : json_load_file(path, 0, NULL);
+	json_auto_t *shared = missing ? backup_of_registry(dir) : shared_load_json(path);
 	if (!missing && !json_is_object(shared))
 		return err_set(err, ERR_PARSE, 0,
 			"%s is unreadable or damaged: remove it, and the agent writes it again",

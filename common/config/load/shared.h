@@ -30,3 +30,5 @@ void shared_apply(json_t *tree, const json_t *shared);
 /* names: a list, a text with commas, or NULL. key names it in the error. */
 MUST_USE enum err_code shared_check_names(const char *key, const json_t *names, struct err *err);
 bool shared_is_host_name(const char *name); /* of the DNS, or an IP address */
+/* A file of the state directory, or NULL. Root reads these too, so no symbolic link is followed. */
+json_t *shared_load_json(const char *path);

@@ -55,10 +55,13 @@ def printed(output, word):
     return next(line.strip() for line in output.splitlines() if line.startswith("  ") and word in line)
 
 
+def environment(b):
+    return {"PATH": os.path.dirname(program("pgregentctl")) + ":" + os.environ["PATH"], "HOME": b.base}
+
+
 def shell(b, line, **user):
-    env = {"PATH": os.path.dirname(program("pgregentctl")) + ":" + os.environ["PATH"], "HOME": b.base}
-    done = subprocess.run(["bash", "-o", "pipefail", "-c", line], env=env, cwd="/", stdin=subprocess.DEVNULL, capture_output=True, text=True,
-                          timeout=BOUND, **user)
+    done = subprocess.run(["bash", "-o", "pipefail", "-c", line], env=environment(b), cwd="/", stdin=subprocess.DEVNULL, capture_output=True,
+                          text=True, timeout=BOUND, **user)
     assert done.returncode == 0, (line, done.stdout, done.stderr)
     return done.stdout
 
@@ -76,20 +79,21 @@ def test_a_dropped_table_comes_back(backups):
 
     said = b.ctl("restore", "--to", target, "--copy")
     for user in ({}, as_pg_user()):
-        assert shell(b, printed(said, "/psql ") + " -Atc 'SELECT count(*) FROM orders'", **user) == "100\n"
-        shell(b, printed(said, "/pg_dump ").replace("TABLE", "orders"), **user)
+        assert shell(b, printed(said, " psql ") + " -- -Atc 'SELECT count(*) FROM orders'", **user) == "100\n"
+        shell(b, printed(said, "--copy-back").replace("TABLE", "orders"), **user)
         assert run_in(connect(n0, dbname="shop"), "DELETE FROM orders WHERE id > 1", "SELECT max(id) FROM orders") == [(1,)]
         run_in(connect(n0, dbname="shop"), "DROP TABLE orders")
     wait_running(n0, [1])
     b.operator.finds("temporary_copy", n0, "is running in .*data.restore/temporary", "--remove-copy")
-    assert "temporary copy" in b.ctl("status", status=None) and printed(b.ctl("restore"), "/psql ") == printed(said, "/psql ")
+    assert "temporary copy" in b.ctl("status", status=None) and printed(b.ctl("restore"), " psql ") == printed(said, " psql ")
     assert json.loads(b.ctl("restore", "--format", "json"))["copies"]["n0"]["databases"] == ["shop", "postgres"]
 
     pid = copy_pid(n0)
-    assert printed(b.ctl("restore", "--to", target, "--copy"), "/psql ") and copy_pid(n0) == pid
+    assert printed(b.ctl("restore", "--to", target, "--copy"), " psql ") and copy_pid(n0) == pid
     assert "Nothing was changed" in b.ctl("restore", "--to", "latest", "--copy", text="n\n", status=1) and copy_pid(n0) == pid
 
-    with subprocess.Popen(["bash", "-c", printed(said, "/psql ") + " -c 'DO $$BEGIN LOOP END LOOP; END$$'"], stderr=subprocess.DEVNULL) as busy:
+    with subprocess.Popen(["bash", "-c", printed(said, " psql ") + " -- -c 'DO $$BEGIN LOOP END LOOP; END$$'"], env=environment(b),
+                          stderr=subprocess.DEVNULL) as busy:
         backend, = wait_until(lambda: in_copy(n0, "SELECT pid FROM pg_stat_activity WHERE query LIKE 'DO%'"), BOUND, "the loop runs", 0.2)[0]
         os.kill(pid, signal.SIGKILL)
         try:
@@ -110,7 +114,8 @@ def test_a_dropped_table_comes_back(backups):
 
     for words, error in ((["--copy"], "needs --to"), (["--to", "latest", "--database", "shop"], "needs --copy"),
                          (["--to", "latest", "--copy", "--check"], "Only one of"), (["--remove-copy", "--finish"], "cannot be given with"),
-                         (["--to", "latest", "--copy", "--database", "x" * 64], "1 to 63 bytes")):
+                         (["--to", "latest", "--copy", "--database", "x" * 64], "1 to 63 bytes"),
+                         (["--copy-back", "orders", "--to", "latest"], "cannot be given with --to")):
         assert error in b.ctl("restore", *words, status=2)
     assert "had ended before the target" in b.ctl("restore", "--to", "2001-01-01 00:00", "--copy", status=1)
     for body in ({"target": "undo"}, {"target": "latest", "timeline": -1}, {"target": "latest", "database": 1}):
@@ -134,7 +139,7 @@ def test_one_database(backups, newest):
     def restores(database, rows):
         """Returns the size that it has announced."""
         said = b.ctl("restore", "--to", "latest", "--copy", "--database", database, "--force")
-        assert shell(b, printed(said, "/psql ") + " -Atc 'SELECT count(*) FROM t'") == "%d\n" % rows
+        assert shell(b, printed(said, " psql ") + " -- -Atc 'SELECT count(*) FROM t'") == "%d\n" % rows
         return copy_of(n0)["bytes"]
 
     small = restores(odd, 3)

@@ -77,7 +77,8 @@ CHANGES = {
     "pgregentctl pause": "--group --wait", "pgregentctl resume": "--group --wait",
     "pgregentctl flush": "restart switchover --group --force --role",
     "pgregentctl backup": "now verify new-repository set-aside --type --force",
-    "pgregentctl restore": "--force --to --timeline --check --undo --finish --copy --database --member --remove-copy",
+    "pgregentctl restore": "--force --to --timeline --check --undo --finish --copy --database --member --copy-back --remove-copy",
+    "pgregentctl psql": "--copy",
     "pgregentctl pg-upgrade": "--force --terminate-transactions --to --check --keep --bin-dir --timeout --skip-trial --archive-ready "
                               "--keep-extensions --back --finish",
     "pgregentctl upgrade": "--all", "pgregentctl promote-cluster": "--group --force",

@@ -2,6 +2,7 @@
 import json
 import os
 import re
+import subprocess
 import tarfile
 
 import pytest
@@ -108,3 +109,55 @@ def test_the_locale_does_not_depend_on_the_pooler(node):
     node.init_cluster("--pooler")
     wait_until(lambda: node.members().get(node.name) == ("Leader", "running"), 120, node.logged, every=0.5)
     assert json.loads(node.sql("SELECT json_build_array(datcollate, datctype) FROM pg_database WHERE datname = 'postgres'")) == ["C.UTF-8"] * 2
+
+
+LIBRARY = """#include <stdio.h>
+__attribute__((constructor)) static void note(void) { fputs("loaded\\n", fopen("%s/ran", "a")); fflush(NULL); }""" % HOME
+KEPT = "/run/pgregent/main.node1/configuration.json"
+
+
+def test_root_loads_no_library_that_postgres_names(node):
+    """libpq takes an sslkey with a colon for an engine of OpenSSL. Even as postgres, that code would have root's terminal."""
+    node.ok("pgregent", "init", "--no-start")
+    start(node)
+    subprocess.run(["cc", "-shared", "-fPIC", "-xc", "-o", node.disk + HOME + "/note.so", "-"], input=LIBRARY, text=True, check=True)
+    node.as_postgres("touch", HOME + "/ran")
+    tree = json.loads(node.ok("cat", KEPT))
+    tree["raft"]["site"] = {"name": "b", "slot": "b", "standby_cluster": {"host": node.address, "port": "5432"}}
+    tree["postgresql"]["use_unix_socket"] = False
+    for login in tree["postgresql"]["authentication"].values():
+        login["sslkey"] = HOME + "/note.so:key"
+    node.ok("sh", "-c", f"cat >{KEPT}", stdin=json.dumps(tree))
+    for words in ["demote-cluster"], ["psql", "-c", "SELECT 1"], ["query", "-c", "SELECT 1"], ["create-app", "shop"]:
+        done = node.run("pgregentctl", *words, stdin="n\n")
+        assert node.read(HOME + "/ran") == "", words
+        assert done.returncode == 1 and "has a colon" in done.stderr, done
+
+
+def test_root_uses_no_key_and_shows_no_certificate_that_only_root_may_read(node):
+    node.ok("pgregent", "init", "--no-start", "--hostname", "db.example.org")
+    start(node)
+
+    def hide(path):
+        """The same content, but only root can read it."""
+        hidden = "/etc/only-root-" + os.path.basename(path)
+        node.ok("install", "-m", "600", path, hidden)
+        return hidden
+
+    def works(*argv):
+        return node.run(*argv).returncode == 0
+
+    reload = "pgregentctl", "-c", CONFIG, "reload", "node1", "--force"
+    assert works(*reload) and works("pgregentctl", "generate", "ca") and works("pgregent", "token")
+    before = node.read(CONFIG)
+    edit(node, r"(?ms)^(ctl:.*?keyfile: )\S+", r"\1" + hide(STATE + "/rest.key"))
+    assert not works(*reload)
+    node.write(CONFIG, before)
+
+    for name, command in (("postgres-ca.crt", ("pgregentctl", "generate", "ca")), ("shared.json", ("pgregentctl", "-c", CONFIG, "list")),
+                          (f"{node.address}_2222.etcd/client.key", ("pgregent", "token"))):
+        path = f"{STATE}/{name}"
+        node.as_postgres("sh", "-ec", f"cp -p {path} {path}.kept; ln -sf {hide(path)} {path}")
+        # pgregent-store soon replaces a key that it cannot read, and then the command may succeed.
+        assert not (works(*command) and os.path.islink(node.disk + path)), name
+        node.as_postgres("mv", path + ".kept", path)

@@ -233,8 +233,10 @@ static enum err_code check_server(struct setup *s, struct err *err)
 			"%s is set in postgresql.auto.conf, which would override the cluster's TLS "
 			"settings: run ALTER SYSTEM RESET %s, without a reload",
 			rival, rival);
-	if (!in_data_dir(s, "config_file", "postgresql.conf") &&
-		private_read(s->data_dir, "postgresql.conf", &conf, NULL) == ERR_OK &&
+	become_user(s);
+	bool has_conf = private_read(s->data_dir, "postgresql.conf", &conf, NULL) == ERR_OK;
+	become_caller();
+	if (!in_data_dir(s, "config_file", "postgresql.conf") && has_conf &&
 		!str_eq(buf_str(&conf), EMPTY_CONF))
 		return err_set(err, ERR_STATE, 0,
 			"%s/postgresql.conf is not in use, and would be from now on: move it away",

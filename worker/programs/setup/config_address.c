@@ -108,8 +108,12 @@ enum err_code config_address_replace(
 	char path[PATH_MAX];
 	if (realpath(s->config, path) == NULL)
 		return err_set(err, ERR_SYS, errno, "could not read %s", s->config);
-	if (private_read("", path + 1, &text, err) != ERR_OK)
-		return err->code;
+	become_user_below_own(s, s->config);
+	become_user_below_own(s, path);
+	enum err_code rc = private_read("", path + 1, &text, err);
+	become_caller();
+	if (rc != ERR_OK)
+		return rc;
 	strrchr(path, '/')[1] = '\0';
 	if (access(path, W_OK) != 0)
 		return err_set(err, ERR_DENIED, errno, "could not write to %s", path);

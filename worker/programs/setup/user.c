@@ -71,6 +71,7 @@ enum err_code node_user_find(struct setup *s, const char *state_dir, struct err 
 		return err_set(
 			err, ERR_INVAL, 0, "raft.data_dir %s: a colon is not allowed", state_dir);
 	agent_user_with_id(st.st_uid, &user);
+	agent_user_opens_files(&user);
 	s->uid = user.uid;
 	s->gid = user.gid;
 	memcpy(s->user, user.name, sizeof(s->user));
