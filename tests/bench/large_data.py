@@ -73,6 +73,7 @@ class Bench:
         create_application(wait_cluster([m], bound=self.bound_s))
         if self.options.ttl:
             self.ctl("edit-config", "--force", "--set", f"ttl={self.options.ttl}", "--set", f"retry_timeout={self.options.ttl // 3}")
+        self.ctl("edit-config", "--force", "--set", "synchronous_mode=false")  # The published figures are of that mode.
         self.witness.join(self.token, "--witness")
         self.data = m.sql("SHOW data_directory")
         tables = ";".join(table_sql(n, 10, "pg_default") for n in range(self.options.tables))

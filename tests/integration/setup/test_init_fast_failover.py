@@ -54,15 +54,17 @@ def test_the_virtual_ip_and_the_pooler_follow_the_short_lease(machines):
     assert set(application.written) <= set(map(int, successor.sql("SELECT n FROM t").split()))
 
 
-def test_two_data_nodes_and_a_witness(machines):
+@pytest.mark.parametrize("standby", ["Quorum Standby", "Sync Standby"], ids=["default", "on"])
+def test_two_data_nodes_and_a_witness(machines, standby):
     first, second, witness = machines
     token = first.init_cluster("--fast-failover", "3s")
     second.join(token)
     witness.join(token, "--witness")
     wait_voters(first, machines)
-    first.ok("pgregentctl", "edit-config", "--force", "--set", "synchronous_mode=on")
+    if standby == "Sync Standby":
+        first.ok("pgregentctl", "edit-config", "--force", "--set", "synchronous_mode=on")
     lengthen_dcs_lease(first)
-    wait_cluster([first, second], "Sync Standby")
+    wait_cluster([first, second], standby)
     wait_until(lambda: is_etcd_leader(witness), 150, "the witness leads etcd", every=1)
     wait_short_lease(first, 1)
 
@@ -70,7 +72,7 @@ def test_two_data_nodes_and_a_witness(machines):
     disarmed = first.logged().count("short lease ends")
     second.reboot()
     wait_until(lambda: first.logged().count("short lease ends") > disarmed, 30, "the leader has disarmed")
-    wait_cluster([first, second], "Sync Standby")
+    wait_cluster([first, second], standby)
     wait_short_lease(first, 1)
     assert (leader_key(first), first.sql("SELECT pg_postmaster_start_time()")) == (key, started)
 

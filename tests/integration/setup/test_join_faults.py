@@ -78,8 +78,8 @@ def test_joins_at_once_and_a_witness(work):
         witness.start("pgregent", "join", token, "--witness")
         wait_until(lambda: witness.voters() == {"node1", "node2", "twin"}, 90, "all three vote", every=0.5)
         assert "This host is a witness" in witness.run("pgregentctl", "list").stderr
-        assert wait_cluster([first, second]) is first and leader_key(first) == key
-        assert os.listdir(witness.disk + "/var/lib/postgresql") == [] and "synchronous_mode" not in first.ok("pgregentctl", "show-config")
+        assert wait_cluster([first, second], "Quorum Standby") is first and leader_key(first) == key
+        assert os.listdir(witness.disk + "/var/lib/postgresql") == []
         create_application(first)
         wait_until(lambda: second.sql("SELECT count(*) FROM pg_class WHERE relname = 't'") == "1", 30, "the replica has the table")
         first.power_off()
@@ -94,7 +94,7 @@ def test_joins_at_once_and_a_witness(work):
         witness.start("pgregent", "join", token, "--witness")
         wait_until(lambda: first.voters() == {"node1", "node2", "twin"}, 90, "the lost nodes have their old DCS", every=0.3)
         ip("link", "set", "dev", second.name, "up")
-        assert wait_cluster([second, first], bound=120) is second
+        assert wait_cluster([second, first], "Quorum Standby", 120) is second
         recovered = second.registry()["recovered"]
         wait_until(lambda: witness.registry("/var/lib/pgregent/witness").get("recovered") == recovered, 60, "the witness rejoins")
 

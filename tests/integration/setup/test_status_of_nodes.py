@@ -25,7 +25,7 @@ def test_no_failover_is_promised_without_the_witness(work):
         token = first.init_cluster()
         second.join(token)
         witness.join(token, "--witness")
-        wait_cluster([first, second])
+        wait_cluster([first, second], "Quorum Standby")
         wait_voters(first, machines)
         wait_status(first, lambda seen: seen["health"]["level"] == "ok", "the cluster is healthy")
         assert [line for line in first.ok("pgregentctl", "status").splitlines() if line.split()[1:6:2] == ["node3", "witness", "running"]]

@@ -180,6 +180,45 @@ static void when_a_certificate_is_renewed(void **state)
 	assert_int_equal(pki_renewal_s("damaged", ca, key, 1000, now_s), 0);
 }
 
+static json_t *registry_of(unsigned data_nodes, unsigned witnesses)
+{
+	json_t *registry = json_pack("{s:{}}", "nodes");
+	for (unsigned i = 0; i < data_nodes + witnesses; i++)
+		json_object_set_new(json_object_get(registry, "nodes"),
+			(char[]){ (char)('a' + i), '\0' },
+			json_pack("{s:i}", "postgres", i < data_nodes ? 5432 : 0));
+	return registry;
+}
+
+static void quorum_commit_begins_once_and_not_by_an_upgrade(void **state)
+{
+	static const struct {
+		unsigned data_nodes, witnesses, voters;
+		bool in_old_cluster, in_new_cluster;
+	} rows[] = {
+		{ 1, 0, 1, false, false },
+		{ 2, 0, 1, false, false },
+		{ 1, 2, 3, false, false },
+		{ 2, 1, 1, false, true },
+		{ 2, 1, 3, false, true },
+		{ 2, 3, 5, false, true },
+		{ 3, 0, 1, false, false },
+		{ 3, 0, 3, true, true },
+		{ 3, 1, 4, true, true },
+	};
+	(void)state;
+	for (unsigned r = 0; r < ARRAY_LEN(rows); r++) {
+		json_auto_t *registry = registry_of(rows[r].data_nodes, rows[r].witnesses);
+		assert_int_equal(
+			registry_quorum_is_due(registry, rows[r].voters), rows[r].in_old_cluster);
+		json_object_set_new(registry, "quorum_with_witness", json_true());
+		assert_int_equal(
+			registry_quorum_is_due(registry, rows[r].voters), rows[r].in_new_cluster);
+		json_object_set_new(registry, "quorum_commit", json_true());
+		assert_false(registry_quorum_is_due(registry, rows[r].voters));
+	}
+}
+
 static void the_quorum_follows_the_nodes(void **state)
 {
 	static const unsigned rows[][3] = { /* data nodes, witnesses, quorum */
@@ -189,11 +228,7 @@ static void the_quorum_follows_the_nodes(void **state)
 	};
 	(void)state;
 	for (unsigned r = 0; r < ARRAY_LEN(rows); r++) {
-		json_auto_t *registry = json_pack("{s:{}}", "nodes");
-		for (unsigned i = 0; i < rows[r][0] + rows[r][1]; i++)
-			json_object_set_new(json_object_get(registry, "nodes"),
-				(char[]){ (char)('a' + i), '\0' },
-				json_pack("{s:i}", "postgres", i < rows[r][0] ? 5432 : 0));
+		json_auto_t *registry = registry_of(rows[r][0], rows[r][1]);
 		assert_int_equal(registry_quorum(registry), 0);
 		json_object_set_new(registry, "quorum_follows", json_true());
 		assert_int_equal(registry_quorum(registry), rows[r][2]);
@@ -203,6 +238,7 @@ static void the_quorum_follows_the_nodes(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = { cmocka_unit_test(votes),
+		cmocka_unit_test(quorum_commit_begins_once_and_not_by_an_upgrade),
 		cmocka_unit_test(the_quorum_follows_the_nodes),
 		cmocka_unit_test(a_token_survives_its_text_and_no_typo_does),
 		cmocka_unit_test(admission), cmocka_unit_test(when_a_certificate_is_renewed) };

@@ -60,6 +60,7 @@ static enum err_code create_registry(struct setup *s, const json_t *identity, st
 		s->node.scope, "superuser", s->user, "postgres_major", s->major, "epoch", 1,
 		"trusted", generation, "signing", generation, "nodes", s->name, node, "left",
 		"tokens");
+	json_object_set_new(s->registry, "quorum_with_witness", json_true());
 	if (json_object_size(s->shared) > 0)
 		json_object_set(s->registry, "settings", s->shared);
 	if (s->locale[0] != '\0')

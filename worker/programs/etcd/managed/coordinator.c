@@ -10,12 +10,11 @@
 #include "worker/programs/etcd/managed/departure.h"
 #include "worker/programs/etcd/managed/managed.h"
 
-#define PLACES_MAX     (2 * REGISTRY_NODES_MAX)
-#define PROBE_MS       2000
-#define CONNECTED_MS   5000 /* etcd adds no member before all voters were connected for this long */
-#define ABSENT_MS      15000 /* a learner that is silent for this long makes room for another */
-#define TWO_VOTERS_MS  20000
-#define QUORUM_MEMBERS 3
+#define PLACES_MAX    (2 * REGISTRY_NODES_MAX)
+#define PROBE_MS      2000
+#define CONNECTED_MS  5000  /* etcd adds no member before all voters were connected for this long */
+#define ABSENT_MS     15000 /* a learner that is silent for this long makes room for another */
+#define TWO_VOTERS_MS 20000
 
 static bool is_learner(const json_t *member)
 {
@@ -185,7 +184,7 @@ static void change_members(
  * would then prevent the failover, although the quorum has every acknowledged commit. */
 #define QUORUM_MAXIMUM_LAG_BYTES (32 * 1024 * 1024)
 
-/* Once in a cluster's life, and only if synchronous_mode has not been set to anything. */
+/* Once in a cluster's life, and only if the user has chosen no mode and no standbys. */
 static void begin_quorum_commit(struct node *n, struct entry *registry)
 {
 	char key[4 * LIMIT_NAME];
@@ -193,15 +192,17 @@ static void begin_quorum_commit(struct node *n, struct entry *registry)
 	if (!str_format(key, sizeof(key), "%sconfig", n->prefix) ||
 		!entry_get(n, registry->base, key, &config) || json_object_size(config.doc) == 0)
 		return;
-	if (json_object_get(config.doc, "synchronous_mode") == NULL) {
+	if (json_object_get(config.doc, "synchronous_mode") == NULL &&
+		json_path_text(config.doc, "postgresql.parameters.synchronous_standby_names") ==
+			NULL) {
 		json_object_set_new(config.doc, "synchronous_mode", json_string("quorum"));
 		if (json_object_get(config.doc, "maximum_lag_on_failover") == NULL)
 			json_object_set_new(config.doc, "maximum_lag_on_failover",
 				json_integer(QUORUM_MAXIMUM_LAG_BYTES));
 		if (entry_put(n, key, &config, NULL) != ERR_OK)
 			return;
-		log_info(
-			"set synchronous_mode to quorum, because the cluster has three data nodes");
+		log_info("set synchronous_mode to quorum, because the cluster has enough nodes for "
+			 "a failover");
 	}
 	json_object_set_new(registry->doc, "quorum_commit", json_true());
 	json_object_set_new(registry->doc, "quorum_follows", json_true());
@@ -214,9 +215,7 @@ void coordinator_step(struct node *n, struct entry *registry, const json_t *memb
 	struct managed *m = n->managed;
 	struct member_state state;
 	bool settled = coordinator_is_settled(registry->doc, members);
-	bool quorum_due = m->voters >= QUORUM_MEMBERS &&
-			  registry_data_nodes(registry->doc) >= QUORUM_MEMBERS &&
-			  !json_is_true(json_object_get(registry->doc, "quorum_commit"));
+	bool quorum_due = registry_quorum_is_due(registry->doc, (unsigned)m->voters);
 	if (settled)
 		m->two_since_ms = 0;
 	if (!registry->own || (settled && !quorum_due && !registry_rotating(registry->doc)) ||

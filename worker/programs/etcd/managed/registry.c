@@ -239,6 +239,18 @@ unsigned registry_data_nodes(const json_t *registry)
 	return count;
 }
 
+/* With a witness it begins before the third vote, so that no failover is ever asynchronous. */
+bool registry_quorum_is_due(const json_t *registry, unsigned voters)
+{
+	unsigned data_nodes = registry_data_nodes(registry);
+	bool has_witness = json_object_size(json_object_get(registry, "nodes")) > data_nodes;
+	if (json_is_true(json_object_get(registry, "quorum_commit")))
+		return false;
+	if (has_witness && json_is_true(json_object_get(registry, "quorum_with_witness")))
+		return data_nodes >= 2;
+	return data_nodes >= 3 && voters >= 3;
+}
+
 /* After the loss of the leader and k - 1 standbys, a commit that waited for k standbys is still on
  * one of the others. A witness raises the number of nodes that may be lost, but is no standby. */
 unsigned registry_quorum(const json_t *registry)

@@ -19,6 +19,8 @@
  *
  *   quorum_follows  the default of synchronous_node_count follows the nodes. A cluster that
  *              got its third data node before 0.4.0 lacks it, and keeps the default 1
+ *   quorum_with_witness  two data nodes and a witness begin quorum commit too. A cluster
+ *              from before 0.5.0 lacks it, so that an upgrade does not change its mode
  *
  * It also has scope, superuser, postgres_major, quorum_commit and adopted. */
 #pragma once
@@ -63,6 +65,8 @@ const char *registry_find(
 	const json_t *registry, const char *list, const char *field, const char *value);
 bool registry_place(const json_t *node, struct raft_place *out);
 unsigned registry_data_nodes(const json_t *registry);
+/* Whether the cluster has just grown enough to begin quorum commit. */
+bool registry_quorum_is_due(const json_t *registry, unsigned voters);
 /* The synchronous_node_count with which quorum commit survives the loss of as many nodes as etcd
  * does. 0 = this cluster keeps the usual default. */
 unsigned registry_quorum(const json_t *registry);
