@@ -13,6 +13,7 @@
 #include "worker/postgres/operations/lifecycle/control.h"
 #include "worker/server/backup/backup.h"
 #include "worker/server/errand.h"
+#include "worker/server/health/commit_test.h"
 #include "worker/server/keys.h"
 #include "worker/server/cluster_ops/pg_upgrade.h"
 #include "worker/server/slots/slot_positions.h"
@@ -316,6 +317,9 @@ static void pg_action(struct worker *w, const struct ha_action *a, bool awaited)
 	case HA_SET_SSN: upkeep_set_ssn(&w->server, &a->ssn, names_of(w, a), a->name_count); break;
 	case HA_RESUME_REPLAY: errand_resume_replay(&w->server); break;
 	case HA_POKE_WAL: errand_poke_wal(&w->server); break;
+	case HA_TEST_COMMIT:
+		commit_test_start(&w->server, a->test_commit.thorough, a->test_commit.switch_wal);
+		break;
 	case HA_CHECKPOINT: errand_checkpoint(&w->server); break;
 	case HA_SYNC_SLOTS: slots_sync(&w->server); break;
 	case HA_CALLBACK: upkeep_callback(&w->server, a->callback.which, a->callback.role); break;
@@ -402,6 +406,7 @@ static void one_action(struct worker *w, const struct ha_action *a, bool awaited
 	case HA_SET_STATE:
 	case HA_SET_SSN:
 	case HA_POKE_WAL:
+	case HA_TEST_COMMIT:
 	case HA_RESUME_REPLAY:
 	case HA_CHECKPOINT:
 	case HA_SYNC_SLOTS:

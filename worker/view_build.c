@@ -7,6 +7,7 @@
 #include "common/core/ipc/supervisor_contract.h"
 #include "worker/server/backup/backup.h"
 #include "worker/server/cluster_ops/pg_upgrade.h"
+#include "worker/server/health/commit_test.h"
 #include "worker/server/health/collation.h"
 #include "worker/server/health/receiver_check.h"
 #include "worker/server/health/repair.h"
@@ -89,6 +90,7 @@ static void view_pg(const struct server *srv, struct ha_view *v)
 	v->local_history_tli = srv->history_tli;
 	v->next_history_tli = srv->next_history_tli;
 	v->postmaster_start_us = srv->probe.facts.start_time_us;
+	v->commit_test = commit_test_last(srv);
 	v->ssn_on_its_way = upkeep_ssn_on_its_way(srv);
 	v->silent_since_ms = srv->hang.pulse.lasting ? srv->hang.pulse.silent_ms : 0;
 	v->hung = srv->hang.pulse.hung;

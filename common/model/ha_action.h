@@ -52,6 +52,7 @@ enum ha_action_kind {
 	HA_SET_STATE,	  /* .set_state: in memory only */
 	HA_SET_SSN,	  /* .ssn, names: set synchronous_standby_names */
 	HA_POKE_WAL,	  /* write a little WAL, so that standbys report their LSN again */
+	HA_TEST_COMMIT,	  /* .test_commit: see whether commits wait; result in view.commit_test */
 	HA_RESUME_REPLAY, /* pg_wal_replay_resume() */
 	HA_CHECKPOINT,	  /* background CHECKPOINT after promotion: pg_rewind needs it */
 	HA_SYNC_SLOTS,	  /* create, advance and drop replication slots */
@@ -134,6 +135,8 @@ struct ha_task_args {
 		/* TASK_PROMOTE */
 		struct {
 			uint64_t lsn_limit; /* no promotion past this LSN; 0 = no limit (X44) */
+			/* The checkpointer must have read synchronous_standby_names (X280). */
+			bool commits_must_wait;
 		} promote;
 		/* TASK_DEMOTE; the names of the action are the members that may take over. */
 		struct {
@@ -159,6 +162,10 @@ struct ha_action {
 		struct {
 			uint64_t lsn; /* for /status; 0 = the current one */
 		} release;
+		struct {
+			bool thorough; /* repeat until it has a result, not only look for a fault */
+			bool switch_wal; /* begin a new WAL segment first */
+		} test_commit;
 		struct {
 			bool even_if_equal; /* write although /failsafe has this content */
 		} write_failsafe;

@@ -234,8 +234,27 @@ struct ha_switchover_memory {
 	int64_t leaving_requested_ms; /* when this leader last requested one for X232; 0 = never */
 };
 
+/* What test commits have shown of this primary (X280, X281). */
+struct ha_commit_wait {
+	/* Earlier tests do not count: they were of another server, or of an empty setting. */
+	int64_t since_ms;
+	uint64_t generation;
+	int64_t connected_at_ms;
+	bool proven;		    /* the last test with a result has waited for a standby */
+	bool has_waited;	    /* any test has, so the checkpointer has read the setting */
+	int64_t alone_since_ms;	    /* since when tests return without a standby; 0 = they do not */
+	bool reported;		    /* that was logged, and is a condition */
+	bool spoiled;		    /* /sync may still name standbys from before such a test */
+	int64_t asked_ms, taken_ms; /* when a test was last ordered; when the last result came */
+	bool is_open;		    /* the last test had to give a result, and has not */
+	uint64_t sign, next_xid;    /* the standbys at the last test; the transactions after it */
+	int wal_switches;
+	int64_t restarted_ms;
+};
+
 /* Synchronous replication. */
 struct ha_sync_memory {
+	struct ha_commit_wait wait;
 	bool deleting; /* the snapshot does not show the requested deletion of /sync yet */
 	char last_ssn[LIMIT_SYNC_TEXT]; /* synchronous_standby_names as PostgreSQL last reported it
 					 */
@@ -312,6 +331,13 @@ struct ha_rewind_memory {
 	/* If a standby cluster stays without a leader after its promotion, `twin` is cleared at
 	 * this time; 0 = never. */
 	int64_t twin_until_ms;
+	/* The leader that this member is to stream from, once it is known not to diverge (X282). */
+	struct ha_upstream_hold {
+		char leader[LIMIT_NAME];
+		int64_t timeline; /* 0 = the leader is not a primary yet */
+		int64_t since_ms; /* since when both are so, and PostgreSQL runs here */
+		bool check_began, passed;
+	} hold;
 	bool recovered_unchecked; /* no divergence check ran since single-user crash recovery */
 	/* The last divergence check read a crashed standby's pg_control before WAL replay. The
 	 * check is repeated after PostgreSQL has started, unless the standby streams. */

@@ -131,6 +131,19 @@ struct ha_result {
 			  /* AWAIT_PEERS: answers are in view.peers */
 };
 
+enum commit_test_result {
+	COMMIT_TEST_UNKNOWN = 0, /* it failed, or a standby was too fast to tell */
+	COMMIT_TEST_WAITED,	 /* a commit was seen waiting for a standby */
+	COMMIT_TEST_ALONE,	 /* commits have returned although no standby had them */
+};
+
+/* The last HA_TEST_COMMIT that has a result. Its commit may still be waiting. */
+struct commit_test {
+	enum commit_test_result result;
+	int64_t began_ms, ended_ms; /* 0 = there was none */
+	bool runs;		    /* no other test can begin now */
+};
+
 struct ha_view {
 	int64_t now_ms;
 	int64_t wall_us; /* schedules only */
@@ -198,12 +211,13 @@ struct ha_view {
 	int64_t next_history_tli;  /* of a standby cluster: the timeline after that of C's leader,
 				      when  its history file is here; else 0 */
 	int64_t postmaster_start_us;
-	bool ssn_on_its_way;	 /* what was ordered last of synchronous_standby_names may come into
-				    force at any moment */
-	int64_t silent_since_ms; /* it answers nothing since then; 0 = it does, or that is too new
-				  */
-	bool hung;		 /* ... and will not by itself: X90 */
-	bool orphan_job;	 /* a job of an earlier worker works on the data directory */
+	bool ssn_on_its_way; /* what was ordered last of synchronous_standby_names may come into
+				force at any moment */
+	struct commit_test commit_test;
+	int64_t silent_since_ms;  /* it answers nothing since then; 0 = it does, or that is too new
+				   */
+	bool hung;		  /* ... and will not by itself: X90 */
+	bool orphan_job;	  /* a job of an earlier worker works on the data directory */
 	enum ha_task orphan_task; /* the task that takes it over, TASK_NONE without one */
 	/* The check found our timeline number begun twice: pg_rewind would see no difference (X43).
 	 */

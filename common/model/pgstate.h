@@ -146,6 +146,7 @@ struct pg_sql {
 	int64_t timeline;   /* primary: of the current WAL file; standby: received or replayed, 0
 			       unknown */
 	uint64_t flush_lsn; /* primary */
+	uint64_t next_xid;  /* primary: it grows whenever a writing transaction ends */
 	uint64_t replay_lsn, receive_lsn, written_lsn, latest_end_lsn; /* standby; 0 = null */
 	/* A standby that has not streamed since its start gets receive_lsn from a scan of pg_wal.
 	 * Until that scan has finished, the standby may have more WAL than these LSNs say. */

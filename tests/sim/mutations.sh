@@ -159,6 +159,10 @@ crash: a handover that nobody confirmed goes on (X6; X72 behind it) | worker/ha/
 pause: what is down is started (A16) | worker/ha/postgres/server_state.c | if (s->paused && pause_not_running(s))@@NL@@		return true; | (void)pause_not_running;
 ~ pause: a primary without the key is stopped (F3) | worker/ha/replica/follow.c | if (s->primary) {@@NL@@		plan_set_role(s, PG_ROLE_PRIMARY);@@NL@@		return | if (false) {@@NL@@		plan_set_role(s, PG_ROLE_PRIMARY);@@NL@@		return
 sync: a list that is on its way is not waited for (X86) | worker/ha/sync/sync.c | if (s->v->ssn_on_its_way) { | if (false) {
+sync: a standby enters /sync before a commit has waited (X280) | worker/ha/sync/sync_state.c | bool admits = commit_wait_admits_standbys(s, !qset_empty(&st->voters)); | bool admits = true;
+sync: a promotion does not wait for the checkpointer (X280) | worker/ha/sync/around_promotion.c | return s->sync == SYNC_QUORUM | return false; return s->sync == SYNC_QUORUM
+sync: a false LSN goes unnoticed (X281) | worker/ha/sync/commit_wait.c | if (sql->next_xid != w->next_xid && | if (false &&
+replica: one that may have diverged streams (X282) | worker/ha/replica/follow.c | return str_eq(target, s->leader) ? upstream_hold(s) | return str_eq(target, s->leader) && false ? upstream_hold(s)
 sync: node_count is off by one | worker/ha/sync/sync_state.c | if ((priority || member_is_never_elected(c->member)) && taken >= st->max_n) | if ((priority || member_is_never_elected(c->member)) && taken > st->max_n)
 sync: one that caught up later counts as ready | worker/ha/sync/sync_state.c | bool ready = c->lsn >= m->sync.primary_flush_lsn; | bool ready = true;
 sync: a potential standby counts as confirmed | worker/ha/sync/sync_state.c | (!priority || str_eq(c->sender->sync_state, "sync"))) | true)

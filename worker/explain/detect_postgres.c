@@ -141,6 +141,14 @@ static void detect_synchronous(struct explain *ex)
 	if (mem->sync.commit_level_warned)
 		condition_holds(&ex->conditions, CONDITION_COMMITS_NOT_SYNCHRONOUS,
 			.setting = ex->server->probe.facts.synchronous_commit);
+	if (mem->sync.wait.reported)
+		condition_holds(&ex->conditions, CONDITION_COMMITS_DO_NOT_WAIT,
+			.reason =
+				mem->sync.wait.has_waited
+					? "a standby has reported an LSN that it does not have"
+					: "the checkpointer has not read synchronous_standby_names "
+					  "yet, or a standby has reported an LSN that it does not "
+					  "have");
 	if (!set->pause && !set->sync_strict && ex->store->c->sync_voter_count == 0)
 		condition_holds(&ex->conditions, CONDITION_NO_SYNCHRONOUS_STANDBY, .count = 0);
 }

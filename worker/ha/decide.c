@@ -16,6 +16,7 @@
 #include "worker/ha/requests/requests.h"
 #include "worker/ha/space/space.h"
 #include "worker/ha/stop/stop.h"
+#include "worker/ha/sync/sync.h"
 
 /* Turns the watchdog off in maintenance mode. When the mode ends, resets the rewind state, because
  * a user may have changed PostgreSQL in any way (A4). */
@@ -257,9 +258,11 @@ void ha_step(const struct ha_view *view, struct ha_memory *memory, const struct 
 	space_remember(&s);
 	remember_stop(&s);
 	promotion_remember(&s);
+	commit_wait_remember(&s);
 	outage_remember(&s);
 	unfit_remember(&s);
 	follow_remember(&s);
+	upstream_hold_remember(&s);
 	repair_remember(&s);
 	op_remember(&s);
 	stop_remember(&s);

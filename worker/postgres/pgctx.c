@@ -91,9 +91,24 @@ bool pgctx_set_ssn(struct pgctx *p, bool managed, const char *ssn)
 {
 	if (strlen(ssn) >= sizeof(p->ssn))
 		return false;
+	if (p->ssn[0] == '\0' || ssn[0] == '\0')
+		p->ssn_empty_ms = clock_boot_ms();
 	memcpy(p->ssn, ssn, strlen(ssn) + 1);
 	p->ssn_managed = managed;
 	return true;
+}
+
+void pgctx_observe_ssn(struct pgctx *p, const char *in_effect)
+{
+	if (in_effect[0] == '\0')
+		p->ssn_empty_ms = clock_boot_ms();
+}
+
+/* A checkpointer begins with the settings of its postmaster. */
+bool pgctx_commits_would_wait(const struct pgctx *p)
+{
+	return p->ssn[0] != '\0' && (p->checkpointer_read_ms > p->ssn_empty_ms ||
+					    p->h->pg.started_at_ms >= p->ssn_empty_ms);
 }
 
 void pgctx_set_pending(struct pgctx *p, json_t *pending)

@@ -97,6 +97,9 @@ struct pgctx {
 	 * file has: a new worker must not take back what the old one promised in /sync (S7). */
 	bool ssn_known, ssn_managed;
 	char ssn[LIMIT_SYNC_TEXT];
+	/* The last time at which that setting may have been empty, and a time as of which the
+	 * checkpointer is known to have read the configuration. */
+	int64_t ssn_empty_ms, checkpointer_read_ms;
 	bool hot_standby_feedback; /* forced on */
 	/* standby_slots_apply.c: synchronized_standby_slots where it is managed. Until that file
 	 * has decided, write_files.c keeps what postgresql.conf has. */
@@ -158,6 +161,10 @@ void pgctx_set_target(struct pgctx *p, const struct pg_target *target);
 void pgctx_set_follow_known(struct pgctx *p, bool known);
 void pgctx_follow_nobody(struct pgctx *p); /* it was promoted */
 /* From now on what was decided counts, not what the file has. */
+/* Whether commits would wait on this standby if it were promoted now (X280). */
+bool pgctx_commits_would_wait(const struct pgctx *p);
+/* Call with synchronous_standby_names of each state query. */
+void pgctx_observe_ssn(struct pgctx *p, const char *in_effect);
 void pgctx_know_ssn(struct pgctx *p);
 /* False: too long, the last one stays. */
 MUST_USE bool pgctx_set_ssn(struct pgctx *p, bool managed, const char *ssn);

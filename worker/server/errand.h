@@ -4,6 +4,8 @@
 
 void errand_init(struct server *srv);
 void errand_checkpoint(struct server *srv); /* starts the CHECKPOINT that follows a promotion */
+/* On a standby, makes sure that the checkpointer has read a new synchronous_standby_names. */
+void errand_reach_checkpointer(struct server *srv);
 void errand_resume_replay(struct server *srv);
 /* Writes a WAL record, so that a new synchronous standby or a switchover candidate has something to
  * acknowledge. The HA rules request the write only once. So if the connection is busy,

@@ -324,6 +324,8 @@ static void on_probe(struct probe *p, void *arg)
 		if (!f->in_recovery)
 			control_writable(&srv->pg);
 		follow_promotion(srv);
+		pgctx_observe_ssn(&srv->pg, f->synchronous_standby_names);
+		errand_reach_checkpointer(srv);
 		upkeep_role(srv);
 	} else if (f->failed_since_ms != 0 && has_postmaster(srv)) {
 		/* The query failed, but pg_control may still show that the server is in

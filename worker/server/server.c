@@ -4,6 +4,7 @@
 #include "worker/server/backup/archive_check.h"
 #include "worker/server/backup/backup.h"
 #include "worker/server/errand.h"
+#include "worker/server/health/commit_test.h"
 #include "worker/server/health/hang.h"
 #include "worker/server/installed.h"
 #include "worker/server/observe.h"
@@ -53,8 +54,10 @@ enum err_code server_init(struct server *srv, struct err *err)
 	srv->remote_primary = remote_primary_new(srv);
 	srv->database_check = database_check_new(srv);
 	srv->receiver_check = receiver_check_new(srv);
+	srv->commit_tester = commit_tester_new(srv);
 	if (srv->receiver_check == NULL || srv->service == NULL || srv->database_check == NULL ||
-		srv->replay_conflicts == NULL || srv->remote_primary == NULL)
+		srv->replay_conflicts == NULL || srv->remote_primary == NULL ||
+		srv->commit_tester == NULL)
 		return err_set(err, ERR_NOMEM, 0, "server");
 	if (srv->pg_upgrade == NULL || srv->backup == NULL || srv->slot_records == NULL)
 		return err_set(err, ERR_NOMEM, 0, "server");

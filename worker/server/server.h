@@ -170,6 +170,7 @@ struct server {
 	struct installed *installed;		   /* installed.c */
 	struct service_checks *service;		   /* service_checks.c */
 	struct database_check *database_check;	   /* database_check.c */
+	struct commit_tester *commit_tester;	   /* commit_test.c */
 	struct replay_conflicts *replay_conflicts; /* replay_conflicts.c */
 	struct remote_primary *remote_primary;	   /* remote_primary.c */
 
@@ -185,6 +186,8 @@ struct server {
 	/* errand.c */
 	bool checkpoint_running; /* the CHECKPOINT that follows a promotion is running */
 	struct pgc checkpoint;
+	struct pgc restartpoint; /* shows that a standby's checkpointer has read its settings */
+	int64_t restartpoint_asked_ms;
 	bool poke_due; /* errand_poke_wal() found the connection busy and must be retried */
 
 	/* watchdog_orders.c */

@@ -170,10 +170,13 @@ static void touch_member(struct sim *s, int node)
 	short_lease_describe_member(n, m);
 	m->vip_offer = w->vip.lease.offer;
 	m->checkpoint_pending = v.lock == LOCK_HELD && w->memory.rewind.state != REWIND_CHECKPOINT;
-	if (w->task.kind == TASK_NONE && v.sql->valid) {
+	if ((w->task.kind == TASK_NONE || w->task.kind == TASK_PROMOTE) && v.sql->valid) {
 		m->timeline = v.sql->timeline;
-		m->xlog_location = pg_sql_position(v.sql) &
-				   ~0xfffffull; /* the key is not written for every commit */
+		/* The key is not written for every commit. A leader's LSN rests until its
+		 * promotion.
+		 */
+		bool rests = v.lock == LOCK_HELD && v.sql->in_recovery && !v.set->standby_cluster;
+		m->xlog_location = pg_sql_position(v.sql) & ~(rests ? 0 : 0xfffffull);
 		if (n->pg.streaming)
 			sim_put(m->replication_state, sizeof(m->replication_state), "streaming");
 	}
@@ -325,6 +328,7 @@ static void postgres_action(struct sim *s, int node, const struct ha_action *a)
 			wal_send_all(s, node);
 		}
 		break;
+	case HA_TEST_COMMIT: commits_test(s, node, a->test_commit.switch_wal); break;
 	case HA_CHECKPOINT: n->pg.checkpoint_tli = s->branches[n->pg.branch].tli; break;
 	case HA_CALLBACK:
 		w->callbacks_called = true;
@@ -418,6 +422,7 @@ static void one(struct sim *s, int node, const struct ha_action *a, bool awaited
 	case HA_SET_SSN:
 	case HA_RESUME_REPLAY:
 	case HA_POKE_WAL:
+	case HA_TEST_COMMIT:
 	case HA_CHECKPOINT:
 	case HA_CALLBACK:
 	case HA_FENCE:

@@ -125,6 +125,7 @@ struct sim_task {
 	uint32_t names;
 	uint32_t request_id;
 	uint64_t generation, lsn_limit;
+	bool commits_must_wait;
 	int64_t script_since_ms; /* pre_promote runs; 0 = synchronous_standby_names is not in force
 				  */
 	int64_t taken_tli;	 /* X80 */
@@ -227,6 +228,7 @@ struct sim_worker {
 	int8_t following;
 	bool on_stop_called;
 	bool follow_known, callbacks_called, checkpoint_running;
+	struct commit_test commit_test;
 	enum ha_rewind_state rewind_result;
 	struct sim_task task;
 	enum ha_task task_ended;
@@ -284,6 +286,7 @@ struct sim_node {
 	bool reload_fails;    /* ... and the server runs since before it was */
 	bool pre_promote_fails, replay_stuck, shutdown_done;
 	bool rewind_fails, replay_slow;
+	bool checkpointer_busy, checkpointer_late;
 	unsigned address, known_address[SIM_NODES]; /* its own; those that its worker last read */
 	bool files_slow;  /* nobody can read or write the data directory */
 	int64_t probe_ms; /* PostgreSQL takes so long to answer a new worker */

@@ -216,9 +216,10 @@ static bool may_promote(struct sim *s, int node)
 	int64_t now = node_clock(s, node);
 	bool in_force =
 		!n->reload_fails && memcmp(&n->pg.ssn, &n->pg.ssn_file, sizeof(n->pg.ssn)) == 0;
-	if (!t->script_since_ms && in_force)
+	bool unread = t->commits_must_wait && n->pg.ssn.set && !n->pg.commits.wait; /* X280 */
+	if (!t->script_since_ms && in_force && !unread)
 		t->script_since_ms = now;
-	if (!t->script_since_ms && now - t->since_ms >= PROMOTE_ORDER_MS)
+	if (!t->script_since_ms && now - t->since_ms >= (in_force ? 60000 : PROMOTE_ORDER_MS))
 		finish(s, node, TASK_RESULT_UNABLE); /* X85 */
 	if (!t->script_since_ms || now - t->script_since_ms < n->pre_promote_ms)
 		return false;
@@ -507,7 +508,10 @@ static void take_arguments(struct sim_task *t, const struct ha_task_args *args)
 		target = args->start.target;
 		t->role = args->start.role;
 		break;
-	case TASK_PROMOTE: t->lsn_limit = args->promote.lsn_limit; break;
+	case TASK_PROMOTE:
+		t->lsn_limit = args->promote.lsn_limit;
+		t->commits_must_wait = args->promote.commits_must_wait;
+		break;
 	default: break;
 	}
 	t->target = (int8_t)(target[0] ? remote_target(target) : -1);

@@ -101,6 +101,7 @@ static void view_sql(struct sim *s, int node, int64_t now)
 	senders(s, node, sql);
 	if (!sql->in_recovery) {
 		sql->flush_lsn = p->lsn;
+		sql->next_xid = p->commits.next_xid;
 		return;
 	}
 	sql->replay_lsn = p->replay_lsn;
@@ -286,6 +287,7 @@ void view_build(struct sim *s, int node, struct ha_view *v, const struct ha_resu
 	v->next_history_tli = next_history(s, node);
 	v->ssn_on_its_way = !n->pg.ssn_overridden &&
 			    memcmp(&n->pg.ssn, &n->pg.ssn_file, sizeof(n->pg.ssn)) != 0;
+	v->commit_test = w->commit_test;
 	v->postmaster_start_us = scratch.sql.start_time_us;
 	v->task = w->task.kind;
 	v->task_ended = w->task_ended;

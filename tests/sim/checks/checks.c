@@ -97,7 +97,7 @@ static uint32_t voters(const struct sim *s)
  * and voters meet any n of the names. Without a quorum that is the priority rule (voters within the
  * names, all of them must confirm). It goes by what /sync says, not by the mode of the moment,
  * because that is how those who are elected read it (X28). */
-static void check_sync_promise(struct sim *s, int node)
+static void check_sync_promise(struct sim *s, int node, bool waited)
 {
 	const struct settings *set = sim_config_now(s);
 	const struct cluster *c = &s->dcs.now.c;
@@ -106,7 +106,7 @@ static void check_sync_promise(struct sim *s, int node)
 	if (!check_settled(s) || settings_sync_mode(set) == SYNC_OFF ||
 		strcmp(c->sync_leader, sim_name(node)) != 0 || !v)
 		return;
-	if (!n->set) {
+	if (!waited) {
 		violation(s, "S7", "%s acknowledges alone while /sync names voters %02x",
 			sim_name(node), v);
 		return;
@@ -262,7 +262,7 @@ void check_ack(struct sim *s, int node, uint64_t lsn, bool sync)
 		settings_sync_mode(sim_config_now(s)) != SYNC_OFF)
 		b->acked_sync_lsn = lsn;
 	ops_check_ack(s, node);
-	check_sync_promise(s, node);
+	check_sync_promise(s, node, sync);
 	if (!sync && strict_in_force(s, node))
 		violation(s, "S6", "%s acknowledges alone in strict mode", sim_name(node));
 }

@@ -159,6 +159,7 @@ void sim_build(struct sim *s, uint64_t seed, const struct sim_fault_mask *drop)
 	choose_settings(s, &plan);
 	faults_plan(s, &plan);
 	hang_profile(s, seed);
+	busy_profile(s, seed);
 	service_profile(s, seed);
 	stop_profile(s, seed);
 	short_lease_profile(s, seed);

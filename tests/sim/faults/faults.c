@@ -280,6 +280,8 @@ void fault_event(struct sim *s, unsigned index, bool begin)
 		site_fault(s, f, begin);
 	else if (f->kind >= FAULT_SINGLE_USER && f->kind <= FAULT_BAD_SETTING)
 		by_hand_fault(s, f, begin);
+	else if (f->kind >= FAULT_CHECKPOINTER_BUSY && f->kind <= FAULT_BULK_WRITE)
+		busy_fault(s, f, begin);
 	else if (f->kind == FAULT_OP_LEAVE)
 		dcs_put_leaving(s, f->hit, begin);
 	else if (f->kind >= FAULT_KILL_HEARTBEAT)
@@ -359,6 +361,8 @@ bool fault_is_instant(enum sim_fault_kind k)
 	case FAULT_KILL_API:
 	case FAULT_KILL_HEARTBEAT:
 	case FAULT_KILL_VIP:
+	case FAULT_FALSE_LSN:
+	case FAULT_BULK_WRITE:
 	case FAULT_SINGLE_USER:
 	case FAULT_PROMOTED_BY_HAND:
 	case FAULT_MINOR_UPDATE:

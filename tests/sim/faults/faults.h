@@ -31,6 +31,7 @@
 	X(VOLUME_FAILS) X(ADDRESS_LOST) X(OTHER_COLLATION) X(OP_STOP) X(OP_STOP_MEMBER) \
 	X(LINK_DOWN) X(POOLER_DOWN) X(KILL_VIP) X(STOP_VIP) \
 	X(KILL_HEARTBEAT) X(STOP_HEARTBEAT) X(OP_LEAVE) X(SITE_PROMOTED) \
+	X(CHECKPOINTER_BUSY) X(CHECKPOINTER_LATE) X(FALSE_LSN) X(BULK_WRITE) \
 	X(SINGLE_USER) X(PROMOTED_BY_HAND) X(MINOR_UPDATE) X(BAD_SETTING)
 /* clang-format on */
 
@@ -71,6 +72,11 @@ struct settings;
 /* A new version of the dynamic configuration. */
 void faults_change_config(
 	struct sim *s, void (*edit)(struct settings *set, uint32_t arg), uint32_t arg);
+/* faults/busy.c */
+#define BUSY_SEEDS_FROM 5000000000ull
+#define BUSY_SEEDS_TO	5099999999ull
+void busy_fault(struct sim *s, const struct sim_fault *f, bool begin);
+void busy_profile(struct sim *s, uint64_t seed);
 /* faults/by_hand.c */
 void by_hand_fault(struct sim *s, const struct sim_fault *f, bool begin);
 void faults_plan(struct sim *s, struct rng *r);

@@ -126,7 +126,8 @@ void unkind_view(struct sim *s, int node, struct ha_view *v, struct pg_sql *sql)
 		return;
 	sql->connected_at_ms = sql->in_recovery || n->pg.kind != PG_START_PRIMARY
 				       ? 0
-				       : v->now_ms - (s->now_ms - n->pg.phase_ms);
+				       : n->clock_offset_ms + n->pg.phase_ms +
+						 n->pg.phase_ms * n->clock_ppm / 1000000;
 	sql->wal_end_unknown = unkind_wal_end_unknown(s, node);
 	if (sql->wal_end_unknown)
 		sql->receive_lsn = sql->written_lsn = sql->latest_end_lsn = 0;
@@ -176,7 +177,7 @@ void unkind_fault(struct sim *s, const struct sim_fault *f, bool begin)
 		p->ssn_override_removed = false;
 		p->ssn = (struct sim_ssn){ .set = false };
 		p->untrusted_ms = s->now_ms;
-		wal_release_waiting(s, f->hit);
+		commits_reloaded(s, f->hit);
 		break;
 	case FAULT_IMPOSTOR:
 		if (begin && p->phase == PGP_PRIMARY && p->ssn.names && !p->impostor) {

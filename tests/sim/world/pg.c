@@ -1,5 +1,5 @@
-/* The simulated PostgreSQL: lineage, processes, promotion. Replication and clients are in
- * world/wal.c. */
+/* The simulated PostgreSQL: lineage, processes, promotion. Replication is in world/wal.c, and
+ * clients are in world/commits.c. */
 #include "tests/sim/world/pg.h"
 
 #include <string.h>
@@ -135,6 +135,7 @@ void pg_spawn(struct sim *s, int node, uint32_t kind)
 	p->replay_lsn = p->lsn;
 	unkind_started(s, node, replayed);
 	p->ssn = p->ssn_file;
+	commits_started(s, node);
 	memset(p->standby, 0, sizeof(p->standby));
 	bool inconsistent = kind == PG_START_PRIMARY && p->lsn < p->needs_lsn;
 	if (p->damaged || p->linked || p->dir_empty || !p->dir_exists || inconsistent ||

@@ -96,6 +96,13 @@ struct sim_pg {
 	} standby[SIM_NODES];
 	struct sim_commit waiting[SIM_WAITING];
 	unsigned waiting_count;
+	struct sim_commits {
+		bool wait;	    /* the checkpointer has read a setting that is not empty */
+		bool starts_late;   /* it has read nothing yet */
+		uint64_t false_lsn; /* the highest that a standby has reported without having it */
+		bool of_stranger;   /* no agent of ours has let that standby connect */
+		uint64_t next_xid;
+	} commits;
 	/* standby */
 	bool streaming;
 	bool looks;	       /* in recovery still: it has replayed what it has, and streams */
@@ -151,4 +158,11 @@ static inline int64_t pg_tli(const struct sim_branch *all, const struct sim_pg *
 void wal_event(struct sim *s, const struct sim_event *ev);
 void wal_send_all(struct sim *s, int node);
 bool wal_senders_behind(const struct sim *s, int node);
+
+/* world/commits.c */
 void wal_release_waiting(struct sim *s, int node);
+void commits_started(struct sim *s, int node);
+void commits_reloaded(struct sim *s, int node);
+void commits_false_report(struct sim *s, int primary, uint64_t lsn, bool of_stranger);
+void commits_diverged_standby(struct sim *s, int standby, int primary);
+void commits_test(struct sim *s, int node, bool switch_wal);

@@ -1,5 +1,4 @@
-/* Replication and clients of the simulated PostgreSQL: WAL on its way, confirmations, commits that
- * wait. */
+/* Replication of the simulated PostgreSQL: WAL on its way, confirmations, reloads. */
 #include <string.h>
 
 #include "tests/sim/sim.h"
@@ -93,9 +92,11 @@ static void tick(struct sim *s, int node, int64_t generation)
 	p->backlog &= s->nodes[node].replay_slow;
 	int u = p->upstream;
 	bool found = u >= 0 && (u >= SIM_NODES || p->upstream_address == s->nodes[u].address);
-	bool can = found && !p->backlog && !p->lacks_receiver && sends(s, u) &&
-		   unkind_link_open(s, node, u) && unkind_link_open(s, u, node) &&
-		   pg_can_stream(s, node, u);
+	bool connects = found && !p->backlog && !p->lacks_receiver && sends(s, u) &&
+			unkind_link_open(s, node, u) && unkind_link_open(s, u, node);
+	bool can = connects && pg_can_stream(s, node, u);
+	if (connects && !can && p->phase != PGP_PROMOTING)
+		commits_diverged_standby(s, node, u);
 	/* The history files come first, also from one that it then cannot stream from. */
 	if (u >= 0 && !p->streaming && sends(s, u) && unkind_link_open(s, node, u) &&
 		unkind_link_open(s, u, node) && p->sysid == s->nodes[u].pg.sysid &&
@@ -121,35 +122,6 @@ static void tick(struct sim *s, int node, int64_t generation)
 	}
 	if (p->streaming)
 		wal_send(s, u, node);
-}
-
-static bool satisfied(const struct sim_pg *p, uint64_t lsn, uint32_t impostor)
-{
-	const struct sim_ssn *n = &p->ssn;
-	if (!n->set)
-		return true;
-	int have = (n->names & impostor) != 0;
-	for (int i = 0; i < SIM_NODES; i++)
-		if ((n->names & (1u << i)) && p->standby[i].connected && p->standby[i].flush >= lsn)
-			have++;
-	return !n->placeholder && have >= n->n;
-}
-
-void wal_release_waiting(struct sim *s, int node)
-{
-	struct sim_pg *p = &s->nodes[node].pg;
-	if (!pg_accepts_writes(s, node))
-		return;
-	unsigned kept = 0;
-	for (unsigned i = 0; i < p->waiting_count; i++) {
-		if (satisfied(p, p->waiting[i].lsn, 0) && !p->ssn_overridden)
-			check_ack(s, node, p->waiting[i].lsn, p->ssn.set);
-		else if (satisfied(p, p->waiting[i].lsn, p->impostor))
-			check_untrusted_ack(s, node, p->waiting[i].lsn);
-		else
-			p->waiting[kept++] = p->waiting[i];
-	}
-	p->waiting_count = kept;
 }
 
 void pg_set_ssn(struct sim *s, int node, struct sim_ssn ssn)
@@ -188,7 +160,7 @@ static void reloaded(struct sim *s, int node)
 		return;
 	p->ssn_overridden = false;
 	p->ssn = p->ssn_file;
-	wal_release_waiting(s, node);
+	commits_reloaded(s, node);
 }
 
 void pg_follow(struct sim *s, int node, int upstream)
@@ -251,25 +223,4 @@ void wal_event(struct sim *s, const struct sim_event *ev)
 		arrives(s, ev);
 	else
 		feedback(s, ev);
-}
-
-void pg_client_write(struct sim *s, int node)
-{
-	struct sim_pg *p = &s->nodes[node].pg;
-	if (!pg_accepts_writes(s, node))
-		return;
-	s->commits++;
-	p->lsn += 8 * (1 + rng_below(&s->rng, 200));
-	p->replay_lsn = p->lsn;
-	wal_send_all(s, node);
-	if (!p->ssn.set && !p->ssn_overridden) {
-		check_ack(s, node, p->lsn, false);
-		return;
-	}
-	if (p->waiting_count == SIM_WAITING)
-		p->waiting_count =
-			SIM_WAITING / 2; /* clients gave up: cancelled, not acknowledged */
-	p->waiting[p->waiting_count++] = (struct sim_commit){ .lsn = p->lsn, .at_ms = s->now_ms };
-	if (p->impostor || p->ssn_overridden)
-		wal_release_waiting(s, node);
 }

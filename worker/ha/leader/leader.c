@@ -43,7 +43,7 @@ static void checkpoint_step(struct step *s)
 		return;
 	if (s->v->control_timeline > 0 && s->v->control_timeline == s->v->sql->timeline)
 		rewind_source_is_ready(s);
-	else if (!s->v->checkpoint_running)
+	else if (!s->v->checkpoint_running && !sync_delays_checkpoint(s))
 		plan_add(s, HA_CHECKPOINT);
 }
 
@@ -220,6 +220,7 @@ static bool promote_now(struct step *s)
 	struct ha_action *a = plan_task(s, TASK_PROMOTE);
 	a->task.timeout_ms = s->set->loop_wait_ms;
 	a->task.promote.lsn_limit = race_timeline_end(s);
+	a->task.promote.commits_must_wait = sync_promises_at_promotion(s);
 	/* Warn if the timeline ID in /status is ignored as implausibly high. Each promotion records
 	 * its ID there, and the next normally picks a higher one, because pg_rewind and standbys
 	 * confuse timelines with the same ID (X80). */

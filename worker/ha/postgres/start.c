@@ -23,13 +23,6 @@ static bool start_in_recovery(struct step *s, enum ha_task task, enum pg_role ro
 	return true;
 }
 
-static void drop_ssn(struct step *s)
-{
-	if (s->sync == SYNC_OFF)
-		return;
-	plan_add(s, HA_SET_SSN)->ssn = (struct ha_ssn){ .managed = true };
-}
-
 /* Starts PostgreSQL as a standby, even if the DCS is unreachable. A replica or a standby leader is
  * first checked for divergence (B6 to B8). */
 bool recover_as_standby(struct step *s)
@@ -61,7 +54,7 @@ bool recover_as_standby(struct step *s)
 		} else if (!follow_target(s, target)) {
 			target[0] = '\0';
 		}
-		drop_ssn(s);
+		sync_prepare_standby(s);
 	}
 	s->m->postgres.recovering = true;
 	/* Only the leader's start is limited by primary_start_timeout (I3). */
@@ -238,7 +231,7 @@ bool rule_after_demotion(struct step *s)
 	if (mode == DEMOTE_OFFLINE || s->v->store == STORE_FAILING) {
 		if (s->v->watchdog_armed)
 			plan_add(s, HA_WATCHDOG_OFF);
-		drop_ssn(s);
+		sync_prepare_standby(s);
 		/* The leader is unknown without the DCS, so start without an upstream. In a standby
 		 * cluster, the remote primary can still be the upstream. */
 		start_in_recovery(s, TASK_FOLLOW_AFTER_DEMOTION,
@@ -261,7 +254,7 @@ bool rule_after_demotion(struct step *s)
 	char target[LIMIT_NAME];
 	if (!follow_target(s, target))
 		target[0] = '\0';
-	drop_ssn(s);
+	sync_prepare_standby(s);
 	start_in_recovery(s, TASK_FOLLOW_AFTER_DEMOTION,
 		leads ? PG_ROLE_STANDBY_LEADER : PG_ROLE_REPLICA, target, 0);
 	return plan_done(s, RULE_4_2, "starting after demotion");

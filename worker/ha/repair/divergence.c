@@ -119,6 +119,7 @@ void rewind_check_ended(struct step *s, enum ha_task_result result)
 		return;
 	m->rewind.recovered_unchecked = false;
 	enum ha_rewind_state now = s->v->rewind_check_result;
+	upstream_hold_checked(s, now != REWIND_NOT_NEED);
 	/* "twin" means that this member has the same timeline ID as the server it was compared
 	 * with, but a different history. rewind.state then stays REWIND_CHECK. */
 	m->rewind.twin = s->v->rewind_twin;

@@ -33,6 +33,13 @@ bool rewind_check_wanted(const struct step *s);
 bool rule_orphan_job(struct step *s);
 bool rule_rewind_interrupted(struct step *s);
 
+/* upstream_hold.c */
+enum upstream_hold { HOLD_NONE = 0, HOLD_UNCHECKED, HOLD_DIVERGED };
+void upstream_hold_remember(struct step *s);
+enum upstream_hold upstream_hold(const struct step *s); /* why the leader may not be the upstream */
+void upstream_hold_step(struct step *s, enum upstream_hold hold); /* requests the check */
+void upstream_hold_checked(struct step *s, bool diverged); /* the divergence check has a result */
+
 /* broken_replica.c */
 void repair_remember(struct step *s);
 bool repair_start_is_futile(const struct step *s);

@@ -2,6 +2,7 @@
 #include "worker/ha/base/upstream.h"
 #include "worker/ha/repair/repair.h"
 #include "worker/ha/replica/replica.h"
+#include "worker/ha/sync/sync.h"
 
 /* Updates the reported role in maintenance mode, where a primary is not demoted. Returns false if
  * the caller should go on to rewind or follow the upstream (F3). */
@@ -48,7 +49,7 @@ void follow_remember(struct step *s)
 
 /* Chooses the upstream, or returns false if there is none. The leader is chosen if the member in
  * replicatefrom is gone, or if the replicatefrom tags form a loop (F2). */
-bool follow_target(const struct step *s, char out[static LIMIT_NAME])
+static bool wanted_target(const struct step *s, char out[static LIMIT_NAME])
 {
 	const struct tags *t = &s->set->tags;
 	const char *name = NULL;
@@ -66,6 +67,20 @@ bool follow_target(const struct step *s, char out[static LIMIT_NAME])
 	if (name == NULL || str_eq(name, s->v->name))
 		return false;
 	return str_copy(out, LIMIT_NAME, name);
+}
+
+/* A cascading standby is never synchronous, so only the leader is withheld (X282). */
+static enum upstream_hold target_hold(const struct step *s, const char *target)
+{
+	return str_eq(target, s->leader) ? upstream_hold(s) : HOLD_NONE;
+}
+
+bool follow_target(const struct step *s, char out[static LIMIT_NAME])
+{
+	if (wanted_target(s, out) && target_hold(s, out) == HOLD_NONE)
+		return true;
+	out[0] = '\0';
+	return false;
 }
 
 static const struct {
@@ -242,6 +257,9 @@ static void resume_replay(struct step *s)
 
 static bool follow_as_standby(struct step *s, enum follow_why why, const char *target)
 {
+	enum upstream_hold hold = target[0] != '\0' ? target_hold(s, target) : HOLD_NONE;
+	upstream_hold_step(s, hold);
+	target = hold == HOLD_NONE ? target : "";
 	/* In a standby cluster, a failover at the remote site can cause divergence (F5). */
 	if (remote_moved_on(s) || left_behind(s))
 		rewind_trigger(s);
@@ -251,6 +269,11 @@ static bool follow_as_standby(struct step *s, enum follow_why why, const char *t
 	if (rewind_step(s)) /* F6 */
 		return true;
 	resume_replay(s);
+	/* The old upstream stays for that moment, because a change can need a restart. */
+	if (hold == HOLD_UNCHECKED)
+		return plan_done(s, RULE_X282,
+			"not streaming from %s until it is known that this member has not diverged",
+			s->leader);
 	/* A starting standby keeps its old upstream while there is no new one, because the WAL that
 	 * it needs may still come from there (X77). */
 	if (s->starting && target[0] == '\0' && s->v->following[0] != '\0' &&
@@ -297,7 +320,9 @@ static bool follow_as_standby(struct step *s, enum follow_why why, const char *t
 static bool follow_now(struct step *s, enum follow_why why)
 {
 	char target[LIMIT_NAME];
-	bool have_target = follow_target(s, target);
+	bool have_target = wanted_target(s, target);
+	if (s->paused || !s->primary)
+		sync_keep_standby(s);
 	if (s->paused) {
 		if (pause_follow(s, have_target))
 			return true;

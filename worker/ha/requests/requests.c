@@ -264,13 +264,24 @@ static bool restart_for_update(struct step *s)
 		version / 10000, version % 10000);
 }
 
+/* PostgreSQL forgets the highest LSN that a standby has reported only in a restart (X281). */
+static bool restart_for_commits(struct step *s)
+{
+	if (!sync_needs_restart(s))
+		return false;
+	plan_note(s, HA_LOG_WARNING,
+		"restarting PostgreSQL: a replication client has reported an LSN far ahead of this "
+		"primary, so no commit waits for a standby rule=X281");
+	return restart_now(s, 0, RULE_X281, "");
+}
+
 bool rule_restart(struct step *s)
 {
 	const struct ha_request *r = &s->v->request;
 	char why[RESTART_WHY_BYTES];
 	if (!r->restart && !r->scheduled_restart_due && !scheduled_restart(s)) {
 		restart_ended(s);
-		return restart_for_update(s);
+		return restart_for_update(s) || restart_for_commits(s);
 	}
 	switch (restart_guard(s, !r->restart, why)) {
 	case RESTART_ALLOWED: break;

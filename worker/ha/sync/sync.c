@@ -2,7 +2,7 @@
 #include "worker/ha/sync/sync.h"
 
 #include "common/model/leaving.h"
-#include "worker/ha/sync/sync_state.h"
+#include "worker/ha/sync/commit_wait.h"
 
 #define SYNC_WRITES_MAX 8    /* limit on /sync writes per HA cycle; any change needs fewer */
 #define SSN_LOOK_MS	200  /* how often to check that synchronous_standby_names was applied */
@@ -62,6 +62,8 @@ static void ask_ssn(struct step *s, const struct sync_state *st, const struct qs
 		return;
 	m->sync.ssn_asked_hash = hash;
 	m->sync.ssn_asked_ms = s->v->now_ms;
+	if (!placeholder && qset_empty(set))
+		commit_wait_forget(s);
 	char text[200];
 	print_set(st, set, text, sizeof(text));
 	plan_note(s, HA_LOG_INFO, "Assigning synchronous_standby_names to %s%d (%s)",
@@ -384,6 +386,10 @@ bool sync_continue(struct step *s)
 		return write_sync(s, &st, &st.voters, st.key_quorum, STAGE_SYNC) == PASS_AWAITS;
 	if (impostor_acknowledges(&st))
 		return drop_impostors(s, &st) == PASS_AWAITS;
+	commit_wait_step(s, &st);
+	/* A commit has returned without a standby, so none is known to have them all (X281, S7). */
+	if (s->m->sync.wait.spoiled && st.leader == st.me)
+		return write_sync(s, &st, &(struct qset){ { 0 } }, 0, STAGE_SYNC) == PASS_AWAITS;
 	/* Keep standbys in /sync while they reconnect to this restarted or promoted primary, so
 	 * that they can take over if it fails. Commits wait for them, so they miss none (X97). */
 	if (st.leader == st.me && !qset_empty(&st.reconnecting)) {

@@ -5,7 +5,8 @@
  * two cannot change atomically, so the leader orders its changes such that /sync never promises
  * more than PostgreSQL enforces (S4, S7):
  *
- * 1. To add a standby: change the setting, wait until the standby has caught up, then write /sync.
+ * 1. To add a standby: change the setting, see a commit wait, wait until the standby has caught up,
+ *    then write /sync.
  * 2. To remove a standby: write /sync, then change the setting.
  * 3. Before a promotion: change the setting, and write /sync with this member as leader (S5).
  *
@@ -27,6 +28,17 @@ bool sync_step(struct step *s);
 bool sync_written(struct step *s);
 bool sync_postpones_promotion(struct step *s);
 bool sync_prepromote(struct step *s);
+
+/* commit_wait.c */
+void commit_wait_remember(struct step *s);
+/* Whether only a restart makes commits wait again. If it returns true, the caller must restart. */
+bool sync_needs_restart(struct step *s);
+
+/* around_promotion.c */
+bool sync_promises_at_promotion(const struct step *s);
+void sync_prepare_standby(struct step *s); /* Call before a standby starts. */
+void sync_keep_standby(struct step *s);	   /* Call while this member does not lead. */
+bool sync_delays_checkpoint(struct step *s);
 
 /* unreachable_leader.c */
 bool unfit_holds_sync(struct step *s, bool has_voters, bool has_standbys);

@@ -2,6 +2,7 @@
 #include "worker/ha/sync/sync_state.h"
 
 #include "worker/ha/base/app_name.h"
+#include "worker/ha/sync/commit_wait.h"
 
 #define STALLED_MIN_MS 3000 /* minimum stall timeout; a busy disk can cause shorter stalls */
 #define LOOK_MIN_MS    2000 /* shortest interval between checks for stalled standbys */
@@ -341,8 +342,13 @@ static unsigned drop_stalled(struct step *s, struct candidate *list, unsigned co
 	uint64_t top = 0;
 	int64_t replace_ms =
 		s->set->ttl_ms / 10 > STALLED_MIN_MS ? s->set->ttl_ms / 10 : STALLED_MIN_MS;
-	for (unsigned i = 0; s->sync == SYNC_PRIORITY && i < count; i++)
-		top = list[i].lsn > top ? list[i].lsn : top;
+	/* A standby that is ahead, but has stalled too, could not replace another one. */
+	for (unsigned i = 0; s->sync == SYNC_PRIORITY && i < count; i++) {
+		int64_t stalled_ms = behind_since(s, &list[i], 0).flush_since_ms;
+		if (list[i].lsn > top &&
+			(stalled_ms == 0 || s->v->now_ms - stalled_ms < LOOK_MIN_MS))
+			top = list[i].lsn;
+	}
 	for (unsigned i = 0; i < count; i++) {
 		const struct candidate *c = &list[i];
 		behind[i] = behind_since(s, c, top);
@@ -609,7 +615,10 @@ bool sync_state_read(struct step *s, struct sync_state *st)
 	unsigned count = candidates_read(s, st, &key, list);
 	count = drop_stalled(s, list, count);
 	find_reconnecting(s, st);
-	for (unsigned i = 0; i < count; i++)
+	bool admits = commit_wait_admits_standbys(s, !qset_empty(&st->voters));
+	if (!admits)
+		s->m->sync.ready_count = 0;
+	for (unsigned i = 0; admits && i < count; i++)
 		ready_learn(s, &st->ssn, &key, &list[i]);
 	take(s, st, list, count);
 	return true;

@@ -35,6 +35,7 @@ enum col {
 	COL_STANDBY_SLOTS,
 	COL_ADMITS_CLIENTS,
 	COL_MODULE_REVISION,
+	COL_NEXT_XID,
 	COL_SYNC_COMMIT,
 	COL_SSN,
 	COL_SENDERS,
@@ -127,6 +128,7 @@ void probe_sql(struct buf *out, int32_t major, bool want_slots, const char *slot
 	buf_adds(out, major >= 12 ? " pg_catalog.current_setting('restore_command')," : " '',");
 	buf_adds(out, " pg_catalog.current_setting('synchronized_standby_slots', true),");
 	buf_adds(out, " " ADMITS_CLIENTS_SQL ", " COMMIT_MODULE_REVISION_SQL ",");
+	buf_adds(out, " pg_catalog.txid_snapshot_xmax(pg_catalog.txid_current_snapshot()),");
 	buf_adds(out, " pg_catalog.current_setting('synchronous_commit'), "
 		      "pg_catalog.current_setting('synchronous_standby_names'),"
 		      " CASE WHEN NOT r.rec THEN (SELECT "
@@ -297,6 +299,7 @@ enum err_code probe_take_row(const PGresult *res, struct pg_sql *f, struct err *
 	probe_facts_done(f);
 	f->in_recovery = PQgetvalue(res, 0, COL_RECOVERY)[0] == 't';
 	f->flush_lsn = col_u64(res, COL_FLUSH);
+	f->next_xid = col_u64(res, COL_NEXT_XID);
 	f->replay_lsn = col_u64(res, COL_REPLAY);
 	f->receive_lsn = col_u64(res, COL_RECEIVE);
 	f->written_lsn = col_u64(res, COL_RCV_WRITTEN);

@@ -560,6 +560,7 @@ void task_start(struct server *srv, const struct task_order *o)
 			.arg = srv,
 			.wait_ms = srv->g->set.loop_wait_ms,
 			.lsn_limit = a->promote.lsn_limit,
+			.commits_must_wait = a->promote.commits_must_wait,
 			.taken_tli = timeline_taken(srv),
 			.claim = timeline_claim };
 		start(srv, &srv->tasks->promote.co, seq_promote_step);

@@ -126,9 +126,10 @@ struct seq_promote {
 	/* The lease at the moment of asking; 0 = lost. */
 	int64_t (*lease_until)(void *arg);
 	void *arg;
-	int64_t wait_ms;    /* for "in production": loop_wait */
-	uint64_t lsn_limit; /* X44: not from past there; 0 = none */
-	int64_t taken_tli;  /* X80: highest number of a timeline that is known; 0 = none */
+	int64_t wait_ms;	/* for "in production": loop_wait */
+	uint64_t lsn_limit;	/* X44: not from past there; 0 = none */
+	bool commits_must_wait; /* X280: from the first one on */
+	int64_t taken_tli;	/* X80: highest number of a timeline that is known; 0 = none */
 	/* Tells the store which number is taken now; hands the ticket back with its answer. */
 	void (*claim)(struct co *co, uint32_t ticket, int64_t tli, void *arg);
 	bool refused_by_script; /* pre_promote said no */

@@ -14,7 +14,8 @@
 #define WAKE_EVERY_MS	 300
 #define WAKE_FOR_MS	 5000 /* the default of wal_retrieve_retry_interval */
 #define NAMES_ASK_MS	 1000
-#define NAMES_LOOK_MS	 20 /* a reload takes a few milliseconds */
+#define CHECKPOINTER_MS	 60000 /* the leader steps down sooner if another member can lead */
+#define NAMES_LOOK_MS	 20    /* a reload takes a few milliseconds */
 
 static bool fresh(const struct pgctx *p, int64_t asked_ms)
 {
@@ -100,6 +101,31 @@ static void seq_names_step(struct co *co)
 	CO_END(co);
 }
 
+/* Commits wait only once the checkpointer has read the names. A standby normally has them from its
+ * start on, so this waits only shortly after a change of the mode or of the worker (X280). */
+static void seq_checkpointer_step(struct co *co)
+{
+	struct seq_names *s = (struct seq_names *)co;
+	struct pgctx *p = s->p;
+	CO_BEGIN(co);
+	s->asked_ms = clock_boot_ms();
+	log_info("waiting for the checkpointer to read synchronous_standby_names before the "
+		 "promotion rule=X280");
+	while (!pgctx_commits_would_wait(p)) {
+		if (co->cancelled || control_gone(p) ||
+			clock_boot_ms() >= s->asked_ms + CHECKPOINTER_MS)
+			CO_RETURN(co, false,
+				"the checkpointer has not read synchronous_standby_names, so "
+				"commits "
+				"would not wait for a standby");
+		probe_ask(p->probe);
+		co_wait_pg(co, clock_boot_ms() + NAMES_LOOK_MS);
+		CO_WAIT(co);
+	}
+	CO_RETURN(co, true, "read");
+	CO_END(co);
+}
+
 /* A startup process that gets the signal while its walreceiver is starting goes to sleep for
  * wal_retrieve_retry_interval all the same. A reload wakes it. */
 static void wake_startup_process(struct seq_promote *s)
@@ -127,6 +153,13 @@ void seq_promote_step(struct co *co)
 	s->names = (struct seq_names){ .p = p };
 	co_call(co, &s->names.co, seq_names_step);
 	CO_WAIT(co);
+	if (co->ok && !co->cancelled && s->commits_must_wait && p->ssn[0] != '\0' &&
+		p->probe->facts.synchronous_standby_names[0] != '\0' &&
+		!pgctx_commits_would_wait(p)) {
+		s->names = (struct seq_names){ .p = p };
+		co_call(co, &s->names.co, seq_checkpointer_step);
+		CO_WAIT(co);
+	}
 	if (!co->ok || co->cancelled) {
 		s->unable = !control_gone(p);
 		CO_RETURN(co, false, "%s", co->note);
