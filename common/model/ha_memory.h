@@ -241,13 +241,14 @@ struct ha_commit_wait {
 	uint64_t generation;
 	int64_t connected_at_ms;
 	bool proven;		    /* the last test with a result has waited for a standby */
-	bool has_waited;	    /* any test has, so the checkpointer has read the setting */
+	bool setting_read;	    /* the checkpointer is known to have read the setting */
 	int64_t alone_since_ms;	    /* since when tests return without a standby; 0 = they do not */
 	bool reported;		    /* that was logged, and is a condition */
 	bool spoiled;		    /* /sync may still name standbys from before such a test */
 	int64_t asked_ms, taken_ms; /* when a test was last ordered; when the last result came */
 	bool is_open;		    /* the last test had to give a result, and has not */
 	uint64_t sign, next_xid;    /* the standbys at the last test; the transactions after it */
+	uint64_t alone_lsn;	    /* the flush LSN at alone_since_ms */
 	int wal_switches;
 	int64_t restarted_ms;
 };

@@ -144,7 +144,7 @@ static void detect_synchronous(struct explain *ex)
 	if (mem->sync.wait.reported)
 		condition_holds(&ex->conditions, CONDITION_COMMITS_DO_NOT_WAIT,
 			.reason =
-				mem->sync.wait.has_waited
+				mem->sync.wait.setting_read
 					? "a standby has reported an LSN that it does not have"
 					: "the checkpointer has not read synchronous_standby_names "
 					  "yet, or a standby has reported an LSN that it does not "

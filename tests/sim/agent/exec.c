@@ -329,7 +329,11 @@ static void postgres_action(struct sim *s, int node, const struct ha_action *a)
 		}
 		break;
 	case HA_TEST_COMMIT: commits_test(s, node, a->test_commit.switch_wal); break;
-	case HA_CHECKPOINT: n->pg.checkpoint_tli = s->branches[n->pg.branch].tli; break;
+	case HA_CHECKPOINT:
+		n->pg.checkpoint_tli = s->branches[n->pg.branch].tli;
+		n->pg.commits.checkpoint_due = true;
+		commits_reloaded(s, node);
+		break;
 	case HA_CALLBACK:
 		w->callbacks_called = true;
 		w->on_stop_called = a->callback.which == CB_ON_STOP;

@@ -160,8 +160,9 @@ void check_untrusted_ack(struct sim *s, int node, uint64_t lsn)
 	struct sim_node *n = &s->nodes[node];
 	const struct settings *set = worker_settings(s, node);
 	bool able = agent_works(s, node) && !n->pg.hung && !n->pg.stop_mode && !n->reload_fails &&
-		    !set->pause && n->w.task.kind == TASK_NONE && !s->cfg.loss_per_mille &&
-		    !s->cfg.unanswered_per_mille && dcs_leader_node(s) == node;
+		    !n->checkpointer_busy && !set->pause && n->w.task.kind == TASK_NONE &&
+		    !s->cfg.loss_per_mille && !s->cfg.unanswered_per_mille &&
+		    dcs_leader_node(s) == node;
 	if (!able || rightly_alone(s, node) || !n->pg.untrusted_ms ||
 		s->now_ms - s->checks.untrusted_ms > 2000)
 		n->pg.untrusted_ms = s->now_ms;

@@ -79,8 +79,13 @@ void pg_client_write(struct sim *s, int node)
 void commits_reloaded(struct sim *s, int node)
 {
 	struct sim_node *n = &s->nodes[node];
-	if (!n->checkpointer_busy && !n->pg.commits.starts_late)
-		n->pg.commits.wait = n->pg.ssn.set;
+	struct sim_commits *c = &n->pg.commits;
+	if (!n->checkpointer_busy && !c->starts_late) {
+		c->wait = n->pg.ssn.set;
+		if (c->checkpoint_due && n->pg.phase == PGP_PRIMARY)
+			n->pg.checkpoint_lsn = n->pg.lsn;
+		c->checkpoint_due = false;
+	}
 	wal_release_waiting(s, node);
 }
 

@@ -101,6 +101,7 @@ struct sim_pg {
 		bool starts_late;   /* it has read nothing yet */
 		uint64_t false_lsn; /* the highest that a standby has reported without having it */
 		bool of_stranger;   /* no agent of ours has let that standby connect */
+		bool checkpoint_due;
 		uint64_t next_xid;
 	} commits;
 	/* standby */

@@ -103,6 +103,7 @@ static void test_ready_anew(void **state)
 	FX_SET(f->m.sync.ready[0], "b");
 	FX_SET(f->m.sync.ready[1], "c");
 	f->m.sync.ready_count = 2;
+	f->m.sync.wait = (struct ha_commit_wait){ .proven = true, .generation = f->v.generation };
 	expect_write(f, "b", 0);
 	expect_write(leader("2 (b,c)", 1, 900), "b", 0);
 	/* A voter without votes has all: it stays through a restart of the worker. */

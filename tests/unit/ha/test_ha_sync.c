@@ -155,7 +155,7 @@ static bool settle(struct fx *f, unsigned cycles_max)
 			active |= a->kind == HA_WRITE_SYNC || a->kind == HA_POKE_WAL;
 			check_promise(f);
 		}
-		if (!active)
+		if (!fx_test_commit(f, COMMIT_TEST_WAITED) && !active)
 			return true;
 		f->v.now_ms += 250;
 		fx_lock(f, LOCK_HELD);
@@ -364,6 +364,7 @@ static void test_names(void **state)
 		for (unsigned k = 0; k < 6 && f->c.sync_voter_count == 0; k++) {
 			fx_run(f);
 			assert_null(fx_find(f, HA_SET_SSN));
+			fx_test_commit(f, COMMIT_TEST_WAITED);
 			f->v.now_ms += 250;
 			fx_lock(f, LOCK_HELD);
 		}

@@ -337,6 +337,18 @@ static inline const struct ha_action *fx_find(const struct fx *f, enum ha_action
 	return NULL;
 }
 
+/* Gives the test commit that the last cycle has ordered this result. False: it has ordered none. */
+static inline bool fx_test_commit(struct fx *f, enum commit_test_result result)
+{
+	if (fx_find(f, HA_TEST_COMMIT) == NULL)
+		return false;
+	f->v.commit_test = (struct commit_test){
+		.result = result, .began_ms = f->v.now_ms, .ended_ms = f->v.now_ms + 1
+	};
+	f->sql.asked_at_ms = f->v.now_ms += 2;
+	return true;
+}
+
 static inline const struct ha_action *fx_task(const struct fx *f)
 {
 	return fx_find(f, HA_TASK_START);

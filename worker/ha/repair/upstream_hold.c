@@ -63,20 +63,26 @@ enum upstream_hold upstream_hold(const struct step *s)
 	int64_t timeline;
 	uint64_t lsn;
 	/* No commit waits for the members of a standby cluster. */
-	if (s->standby || s->has_lock || leader == NULL || str_eq(s->leader, s->v->name))
+	if (s->standby || s->has_lock || s->unlocked || s->injected ||
+		str_eq(s->leader, s->v->name))
 		return HOLD_NONE;
 	if (s->m->timeline.diverged || s->m->rewind.state == REWIND_NEED)
 		return HOLD_DIVERGED;
-	bool known = wal_end(s, &timeline, &lsn);
-	if (s->m->rewind.hold.passed ||
-		(leads_as_primary(s, leader) && leader->timeline == timeline))
-		return HOLD_NONE;
-	if (race_diverged(s))
-		return HOLD_DIVERGED;
 	bool follows = s->v->follow_known && str_eq(s->v->following, s->leader);
+	if (leader == NULL)
+		return follows ? HOLD_NONE : HOLD_UNCHECKED;
+	bool known = wal_end(s, &timeline, &lsn);
+	if (s->m->rewind.hold.passed)
+		return HOLD_NONE;
+	if (leader->timeline != timeline && race_diverged(s))
+		return HOLD_DIVERGED;
+	/* The member key of a leader that is being promoted may still be that of an earlier term.
+	 */
+	bool on_its_timeline = leads_as_primary(s, leader) && leader->timeline == timeline &&
+			       cluster_status_timeline(s->c) <= timeline;
 	bool copied = !s->v->sql->valid && (s->v->files->backup_label || rewound_for_leader(s));
-	if (follows || copied || (known && leader_has(s, leader, timeline, lsn)) ||
-		waited_in_vain(s))
+	if (on_its_timeline || follows || copied ||
+		(known && leader_has(s, leader, timeline, lsn)) || waited_in_vain(s))
 		return HOLD_NONE;
 	return HOLD_UNCHECKED;
 }

@@ -2,8 +2,8 @@
  * That process decides whether commits wait at all, and it reads no setting while it is busy. So a
  * standby runs with a name that never connects, and a new primary postpones its first checkpoint
  * while it may have to empty the setting. */
+#include "worker/ha/sync/commit_wait.h"
 #include "worker/ha/sync/sync.h"
-#include "worker/ha/sync/sync_state.h"
 
 #define CHECKPOINT_WAITS_MS   10000 /* longer than standbys get to reconnect (X97) */
 #define CHECKPOINTER_READS_MS 300   /* during a checkpoint that is not immediate */
@@ -52,7 +52,7 @@ bool sync_delays_checkpoint(struct step *s)
 		return false;
 	bool emptied = s->v->sql->synchronous_standby_names[0] == '\0' &&
 		       now_ms - m->ssn_asked_ms < CHECKPOINTER_READS_MS;
-	if (!sync_lacks_standbys(s) && !s->v->ssn_on_its_way && !emptied)
+	if (commit_wait_can_end(s) && !s->v->ssn_on_its_way && !emptied)
 		return false;
 	plan_wake(s, now_ms + CHECKPOINTER_READS_MS);
 	return true;

@@ -36,7 +36,12 @@ static void take_result(struct step *s, const struct commit_test *test)
 	w->next_xid = s->v->sql->next_xid;
 	w->is_open &= test->result == COMMIT_TEST_UNKNOWN;
 	if (test->result == COMMIT_TEST_ALONE) {
-		w->alone_since_ms = w->alone_since_ms != 0 ? w->alone_since_ms : s->v->now_ms;
+		if (w->alone_since_ms == 0) {
+			w->alone_since_ms = s->v->now_ms;
+			w->alone_lsn = s->v->sql->flush_lsn;
+		}
+		/* The checkpointer reads its settings before it begins a checkpoint. */
+		w->setting_read |= s->v->files->control.checkpoint_redo > w->alone_lsn;
 		w->proven = false;
 		w->spoiled = true;
 	} else if (test->result == COMMIT_TEST_WAITED && !w->proven) {
@@ -45,7 +50,7 @@ static void take_result(struct step *s, const struct commit_test *test)
 		/* The commits until now may be on no standby. */
 		if (s->m->sync.primary_flush_lsn < s->v->sql->flush_lsn)
 			s->m->sync.primary_flush_lsn = s->v->sql->flush_lsn;
-		w->proven = w->has_waited = true;
+		w->proven = w->setting_read = true;
 		w->reported = false;
 		w->alone_since_ms = w->wal_switches = 0;
 		plan_wake(s, s->v->now_ms + TEST_SOON_MS);
@@ -97,18 +102,21 @@ static uint64_t sign_of_standbys(const struct pg_sql *sql)
 	return hash_add(sign, false_slot_lsn(sql));
 }
 
-/* Until a commit has waited, a busy checkpointer is the likelier cause, and no switch helps then.
- */
+/* Until a commit has waited, a busy checkpointer is the likelier cause, which no switch helps. So
+ * the switches then follow each other at doubling intervals. */
 static bool switches_wal(const struct step *s)
 {
 	const struct ha_commit_wait *w = &s->m->sync.wait;
-	return w->reported && w->wal_switches < (w->has_waited ? WAL_SWITCHES_MAX : 1);
+	if (!w->reported || w->setting_read)
+		return w->reported && w->wal_switches < WAL_SWITCHES_MAX;
+	return w->wal_switches == 0 ||
+	       (s->v->now_ms - w->alone_since_ms) >> w->wal_switches >= RELOAD_MS;
 }
 
 static void report(struct step *s, const struct sync_state *st)
 {
 	struct ha_commit_wait *w = &s->m->sync.wait;
-	bool promised = w->has_waited || !qset_empty(&st->voters);
+	bool promised = w->setting_read || !qset_empty(&st->voters);
 	if (w->reported || w->alone_since_ms == 0 ||
 		(!promised && s->v->now_ms - w->alone_since_ms < RELOAD_MS))
 		return;
@@ -117,20 +125,35 @@ static void report(struct step *s, const struct sync_state *st)
 		"commits do not wait for a standby in spite of synchronous_standby_names, because "
 		"%sa standby has reported an LSN that it does not have: /sync names no standby "
 		"until they wait again rule=%s",
-		w->has_waited ? "" : "the checkpointer has not read that setting yet, or because ",
-		w->has_waited ? "X281" : "X280");
+		w->setting_read ? ""
+				: "the checkpointer has not read that setting yet, or because ",
+		w->setting_read ? "X281" : "X280");
 }
 
 static void order_test(struct step *s, bool thorough)
 {
 	struct ha_commit_wait *w = &s->m->sync.wait;
+	bool test_switches = switches_wal(s);
 	struct ha_action *a = plan_add(s, HA_TEST_COMMIT);
 	a->test_commit.thorough = thorough;
-	a->test_commit.switch_wal = switches_wal(s);
-	w->wal_switches += a->test_commit.switch_wal;
+	a->test_commit.switch_wal = test_switches;
+	w->wal_switches += test_switches;
 	w->asked_ms = s->v->now_ms;
+	/* Its end rules the checkpointer out as the cause. */
+	if (!w->setting_read && w->wal_switches == WAL_SWITCHES_MAX - 1 && test_switches)
+		plan_add(s, HA_CHECKPOINT);
 	w->is_open = thorough;
 	w->sign = sign_of_standbys(s->v->sql);
+}
+
+bool commit_wait_can_end(const struct step *s)
+{
+	const struct pg_sql *sql = s->v->sql;
+	struct ssn ssn;
+	int connected = 0;
+	for (unsigned i = 0; i < sql->walsender_count; i++)
+		connected += !str_eq(sql->walsenders[i].sync_state, "async");
+	return ssn_parse(sql->synchronous_standby_names, &ssn) && connected >= ssn.n;
 }
 
 void commit_wait_step(struct step *s, const struct sync_state *st)
@@ -150,7 +173,7 @@ void commit_wait_step(struct step *s, const struct sync_state *st)
 	}
 	bool doubt = !w->proven || w->is_open || w->sign != sign_of_standbys(sql);
 	/* Without its standbys a test commit would hang, so that needs a reason. */
-	if (sync_lacks_standbys(s) &&
+	if (!commit_wait_can_end(s) &&
 		!(doubt && (w->alone_since_ms != 0 || false_slot_lsn(sql) != 0)))
 		return;
 	if (!doubt) {
@@ -177,8 +200,8 @@ bool commit_wait_admits_standbys(const struct step *s, bool has_voters)
 bool sync_needs_restart(struct step *s)
 {
 	struct ha_commit_wait *w = &s->m->sync.wait;
-	if (!s->primary || !s->has_lock || s->paused || w->wal_switches < WAL_SWITCHES_MAX ||
-		w->taken_ms < w->asked_ms || w->is_open ||
+	if (!s->primary || !s->has_lock || s->paused || !w->setting_read ||
+		w->wal_switches < WAL_SWITCHES_MAX || w->taken_ms < w->asked_ms || w->is_open ||
 		(w->restarted_ms != 0 && s->v->now_ms - w->restarted_ms < RESTART_AGAIN_MS))
 		return false;
 	w->restarted_ms = s->v->now_ms;

@@ -5,6 +5,8 @@
 
 /* Call when synchronous_standby_names is about to become empty. */
 void commit_wait_forget(struct step *s);
+/* Whether as many standbys are connected as a commit waits for. */
+bool commit_wait_can_end(const struct step *s);
 /* Orders a test commit if one is due. Call once synchronous_standby_names is in effect. */
 void commit_wait_step(struct step *s, const struct sync_state *st);
 /* Whether a standby that has caught up may be taken to have every acknowledged commit. */

@@ -333,21 +333,31 @@ static bool stalled(struct step *s, const struct candidate *c, int64_t since_ms,
 	return over;
 }
 
+/* A standby that is ahead of another may have stalled a moment later, and then is no replacement.
+ */
+static bool is_receiving(const struct step *s, const struct candidate *c)
+{
+	const struct ha_sync_memory *m = &s->m->sync;
+	for (unsigned k = 0; k < m->behind_count; k++) {
+		if (m->behind[k].walsender_pid == c->sender->pid && m->behind[k].lsn == c->lsn)
+			return c->sender->flush_lsn >= s->v->sql->flush_lsn;
+	}
+	return true;
+}
+
 /* Removes stalled standbys from the list, and returns how many remain. Otherwise commits would wait
  * for them until wal_sender_timeout (X96). */
 static unsigned drop_stalled(struct step *s, struct candidate *list, unsigned count)
 {
 	struct ha_standby_behind behind[LIMIT_MEMBERS];
 	unsigned kept = 0;
-	uint64_t top = 0;
+	uint64_t top = 0, working_top = 0;
 	int64_t replace_ms =
 		s->set->ttl_ms / 10 > STALLED_MIN_MS ? s->set->ttl_ms / 10 : STALLED_MIN_MS;
-	/* A standby that is ahead, but has stalled too, could not replace another one. */
 	for (unsigned i = 0; s->sync == SYNC_PRIORITY && i < count; i++) {
-		int64_t stalled_ms = behind_since(s, &list[i], 0).flush_since_ms;
-		if (list[i].lsn > top &&
-			(stalled_ms == 0 || s->v->now_ms - stalled_ms < LOOK_MIN_MS))
-			top = list[i].lsn;
+		top = list[i].lsn > top ? list[i].lsn : top;
+		if (list[i].lsn > working_top && is_receiving(s, &list[i]))
+			working_top = list[i].lsn;
 	}
 	for (unsigned i = 0; i < count; i++) {
 		const struct candidate *c = &list[i];
@@ -355,7 +365,7 @@ static unsigned drop_stalled(struct step *s, struct candidate *list, unsigned co
 		/* With synchronous_mode: on, drop a stalled standby early if another is ahead and
 		 * can replace it. Otherwise wait longer, as commits may be left without a
 		 * standby. */
-		if (!stalled(s, c, behind[i].since_ms, replace_ms,
+		if (!stalled(s, c, c->lsn < working_top ? behind[i].since_ms : 0, replace_ms,
 			    "another standby is ahead: replacing it") &&
 			!stalled(s, c, behind[i].flush_since_ms,
 				s->set->primary_outage_timeout_ms / 2,
