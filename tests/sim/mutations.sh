@@ -225,7 +225,7 @@ outage: a restart waits for the archiver (X99) | worker/ha/outage/outage.c | if 
 outage: a switchover that was cut short goes on (X6) | worker/ha/postgres/start.c | s->m->outage.stop_cut && | false &&
 handover: a failover waits for a restart (E-M) | worker/ha/outage/failover_interrupt.c | return v->task != TASK_NONE || !s->pg_there; | return false;
 demotion: a switchover releases the key in any case (S15) | worker/ha/switchover/demotion.c | hopeless ? DEMOTION_KEEP | hopeless ? DEMOTION_RELEASE
-sync: a stalled standby stays (X96) | worker/ha/sync/sync_state.c | return over; | return false;
+sync: a stalled standby stays (X96) | worker/ha/sync/stalled_standbys.c | return over; | return false;
 sync: no change while a stop is prepared (V16) | worker/ha/postgres/task.c | return stops && | return false && stops &&
 sync: a standby gets no time to reconnect (X97) | worker/ha/sync/sync_state.c | qset_add(&st->reconnecting, i); | continue;
 sync: a stranger counts as the member (X92) | worker/ha/sync/sync_state.c | qset_add(&st->impersonated, i); | 

@@ -3,10 +3,9 @@
 
 #include "worker/ha/base/app_name.h"
 #include "worker/ha/sync/commit_wait.h"
+#include "worker/ha/sync/stalled_standbys.h"
 
-#define STALLED_MIN_MS 3000 /* minimum stall timeout; a busy disk can cause shorter stalls */
-#define LOOK_MIN_MS    2000 /* shortest interval between checks for stalled standbys */
-#define RECONNECT_MS   7000 /* the default wal_retrieve_retry_interval, plus time to log in */
+#define RECONNECT_MS 7000 /* the default wal_retrieve_retry_interval, plus time to log in */
 
 static int name_compare(const char *a, const char *b)
 {
@@ -67,13 +66,6 @@ static struct sync_key sync_key(struct step *s)
 	return (struct sync_key){ c->sync_leader, c->sync_quorum, c->sync_voters,
 		c->sync_voter_count, c->sync_key_exists ? c->sync_version : -1 };
 }
-
-struct candidate {
-	const struct member *member;
-	const struct pg_walsender *sender;
-	uint64_t lsn;
-	bool voter; /* /sync names this member */
-};
 
 static bool key_names(const struct sync_key *key, const char *name)
 {
@@ -289,120 +281,6 @@ static unsigned candidates_read(const struct step *s, const struct sync_state *s
 		out[k] = c;
 	}
 	return count;
-}
-
-/* Returns the standby's LSNs, and when it stalled. A standby stalls if it is behind and does not
- * advance. since_ms is when it stalled behind `top`, the highest LSN of all standbys.
- * flush_since_ms is when it stalled behind the primary's flush LSN. 0 = it is not behind. */
-static struct ha_standby_behind behind_since(
-	const struct step *s, const struct candidate *c, uint64_t top)
-{
-	const struct ha_sync_memory *m = &s->m->sync;
-	struct ha_standby_behind b = { .walsender_pid = c->sender->pid,
-		.lsn = c->lsn,
-		.flush_lsn = c->sender->flush_lsn,
-		.since_ms = c->lsn < top ? s->v->now_ms : 0,
-		.flush_since_ms = c->sender->flush_lsn < s->v->sql->flush_lsn ? s->v->now_ms : 0 };
-	for (unsigned k = 0; k < m->behind_count; k++) {
-		const struct ha_standby_behind *was = &m->behind[k];
-		if (was->walsender_pid != b.walsender_pid)
-			continue;
-		if (was->lsn == b.lsn && was->since_ms != 0 && b.since_ms != 0)
-			b.since_ms = was->since_ms;
-		if (was->flush_lsn == b.flush_lsn && was->flush_since_ms != 0 &&
-			b.flush_since_ms != 0)
-			b.flush_since_ms = was->flush_since_ms;
-	}
-	return b;
-}
-
-/* Whether a stall that began at since_ms has lasted limit_ms. Returns false if since_ms is 0 (no
- * stall) or limit_ms is 0 (no limit). Logs a warning for a stalled standby that is in /sync. */
-static bool stalled(struct step *s, const struct candidate *c, int64_t since_ms, int64_t limit_ms,
-	const char *why)
-{
-	if (since_ms == 0 || limit_ms == 0)
-		return false;
-	bool over = s->v->now_ms - since_ms >= limit_ms;
-	if (c->voter && over && !s->m->sync.strict_warned)
-		plan_note(s, HA_LOG_WARNING,
-			"synchronous standby %s has acknowledged nothing for %d s, and %s rule=X96",
-			c->member->name, (int)((s->v->now_ms - since_ms) / 1000), why);
-	else if (c->voter && !over && since_ms + limit_ms < s->v->now_ms + s->set->loop_wait_ms)
-		plan_wake(s, since_ms + limit_ms);
-	return over;
-}
-
-/* A standby that is ahead of another may have stalled a moment later, and then is no replacement.
- */
-static bool is_receiving(const struct step *s, const struct candidate *c)
-{
-	const struct ha_sync_memory *m = &s->m->sync;
-	for (unsigned k = 0; k < m->behind_count; k++) {
-		if (m->behind[k].walsender_pid == c->sender->pid && m->behind[k].lsn == c->lsn)
-			return c->sender->flush_lsn >= s->v->sql->flush_lsn;
-	}
-	return true;
-}
-
-/* Removes stalled standbys from the list, and returns how many remain. Otherwise commits would wait
- * for them until wal_sender_timeout (X96). */
-static unsigned drop_stalled(struct step *s, struct candidate *list, unsigned count)
-{
-	struct ha_standby_behind behind[LIMIT_MEMBERS];
-	unsigned kept = 0;
-	uint64_t top = 0, working_top = 0;
-	int64_t replace_ms =
-		s->set->ttl_ms / 10 > STALLED_MIN_MS ? s->set->ttl_ms / 10 : STALLED_MIN_MS;
-	for (unsigned i = 0; s->sync == SYNC_PRIORITY && i < count; i++) {
-		top = list[i].lsn > top ? list[i].lsn : top;
-		if (list[i].lsn > working_top && is_receiving(s, &list[i]))
-			working_top = list[i].lsn;
-	}
-	for (unsigned i = 0; i < count; i++) {
-		const struct candidate *c = &list[i];
-		behind[i] = behind_since(s, c, top);
-		/* With synchronous_mode: on, drop a stalled standby early if another is ahead and
-		 * can replace it. Otherwise wait longer, as commits may be left without a
-		 * standby. */
-		if (!stalled(s, c, c->lsn < working_top ? behind[i].since_ms : 0, replace_ms,
-			    "another standby is ahead: replacing it") &&
-			!stalled(s, c, behind[i].flush_since_ms,
-				s->set->primary_outage_timeout_ms / 2,
-				"WAL is pending for it: treating it as disconnected"))
-			list[kept++] = *c;
-	}
-	memcpy(s->m->sync.behind, behind, count * sizeof(behind[0]));
-	s->m->sync.behind_count = count;
-	/* Check for stalls every look_ms. A stall is timed from the check that first sees it, so a
-	 * replacement takes up to look_ms plus replace_ms: under ttl/3, unless ttl is short. */
-	int64_t look_ms = s->set->ttl_ms / 6 >= STALLED_MIN_MS ? s->set->ttl_ms / 6 : LOOK_MIN_MS;
-	if (s->sync == SYNC_PRIORITY && count > 1 && look_ms < s->set->loop_wait_ms)
-		plan_wake(s, s->v->now_ms + look_ms);
-	return kept;
-}
-
-static bool has_flushed_nothing(const struct ha_sync_memory *m, const struct pg_walsender *w)
-{
-	for (unsigned i = 0; i < m->behind_count; i++) {
-		const struct ha_standby_behind *b = &m->behind[i];
-		if (b->walsender_pid == w->pid)
-			return b->flush_since_ms != 0 && b->flush_lsn == w->flush_lsn;
-	}
-	return false;
-}
-
-bool sync_lacks_standbys(const struct step *s)
-{
-	const struct pg_sql *sql = s->v->sql;
-	struct ssn ssn;
-	int working = 0;
-	for (unsigned i = 0; i < sql->walsender_count; i++) {
-		const struct pg_walsender *w = &sql->walsenders[i];
-		working += (str_eq(w->sync_state, "sync") || str_eq(w->sync_state, "quorum")) &&
-			   !has_flushed_nothing(&s->m->sync, w);
-	}
-	return ssn_parse(sql->synchronous_standby_names, &ssn) && working < ssn.n;
 }
 
 /* Finds the healthy standbys in /sync that have not yet reconnected after a recent start, crash
@@ -623,7 +501,7 @@ bool sync_state_read(struct step *s, struct sync_state *st)
 	find_impostors(s, st);
 	struct candidate list[LIMIT_MEMBERS];
 	unsigned count = candidates_read(s, st, &key, list);
-	count = drop_stalled(s, list, count);
+	count = stalled_standbys_drop(s, list, count);
 	find_reconnecting(s, st);
 	bool admits = commit_wait_admits_standbys(s, !qset_empty(&st->voters));
 	if (!admits)
