@@ -25,6 +25,7 @@ endef
 $(eval $(call step_test,test_restore_copies,$(BACKUP_A)))
 $(eval $(call step_test,test_backup_stages,$(BACKUP_A)))
 $(eval $(call step_test,test_expiry,$(BACKUP_A)))
+$(eval $(call step_test,test_archive_timelines,$(BACKUP_A)))
 $(eval $(call step_test,test_upgrade_dirs,$(PGUP_A)))
 $(B)/tests/unit/test_coordinator: private LDFLAGS += $(addprefix -Wl$(comma)--wrap=,ask_etcd ask_all)
 

@@ -160,6 +160,32 @@ int64_t stop_before_gap(const struct repo *r, const struct lineage *l, uint64_t 
 	return (commit_us - 1) / 1000000;
 }
 
+/* A timeline may go on in the archive after its successor has left it, as that of a lost site does,
+ * while the successor's WAL went to another archive. */
+static void fail_before_target(const struct search *s)
+{
+	const struct repo *r = s->wal.repo;
+	const struct lineage *l = s->wal.lineage;
+	uint64_t end = s->wal.next - 1;
+	int64_t timeline = l->timeline;
+	for (unsigned i = l->count; i-- > 0 && l->rows[i].end > end;)
+		timeline = l->rows[i].timeline;
+	struct wal_place gap = { timeline, end };
+	if (!timelines_gap(r, l, &gap) || gap.lsn > end + r->segment_size)
+		fail("the archived WAL ends before the target (%s): a segment is missing or "
+		     "incomplete after %s. Choose an earlier target",
+			last_commit(s).s,
+			lineage_segment_name(r, l, end - end % r->segment_size).s);
+	struct path other = { "" };
+	if (gap.timeline != timeline && repo_last_segment(r, timeline).lsn >= gap.lsn)
+		other = path_of(". Timeline %lld has WAL after that point, with commits that the "
+				"cluster may have discarded: --timeline %lld restores from it",
+			(long long)timeline, (long long)timeline);
+	fail("the archived WAL ends before the target (%s): the archive lacks the segment %s. "
+	     "Choose a target that pgregentctl backup list shows%s",
+		last_commit(s).s, segment_name(r, gap.timeline, gap.lsn).s, other.s);
+}
+
 /* No commit follows the target in the archive. That is enough where backup list says so, and on an
  * abandoned timeline, which gets no more WAL. */
 static void accept_end(
@@ -170,9 +196,7 @@ static void accept_end(
 	const struct lineage *l = s->wal.lineage;
 	int64_t target_us = s->target.wall_us;
 	if (s->wal.next < last.lsn || s->target.kind == TARGET_IS_LSN)
-		fail("the archived WAL ends before the target (%s): a segment is missing or "
-		     "incomplete after %s. Choose an earlier target",
-			last_commit(s).s, segment_name(r, l->timeline, s->wal.next - 1).s);
+		fail_before_target(s);
 	timelines_newest(r, &newest);
 	out->ended_early = true;
 	if (newest.timeline != l->timeline && !plan->timeline_fixed) {
@@ -284,5 +308,7 @@ void stop_confine(
 	}
 	if (wal.next < stop->lsn)
 		fail("the archive lacks WAL after %s",
-			segment_name(r, plan->timeline, wal.next - 1).s);
+			lineage_segment_name(
+				r, &l, (wal.next - 1) - (wal.next - 1) % r->segment_size)
+				.s);
 }

@@ -3,9 +3,13 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/core/wait.h"
 #include "common/model/history.h"
 #include "common/model/timeline_placeholder.h"
 #include "worker/programs/backup/gate.h"
+
+#define ARCHIVER_MS 10000 /* for PostgreSQL's archiver to store a new history file */
+#define LOOK_MS	    50
 
 void lineage_parse(const char *text, int64_t timeline, struct lineage *out)
 {
@@ -174,11 +178,18 @@ void timelines_refuse_ambiguity(const struct repo *r)
 		(long long)timeline, (long long)timeline, (long long)l.timeline);
 }
 
+/* Two pushes of one file use the same temporary name in the repository, and one of them fails. So
+ * the archiver goes first after a promotion. */
 void timelines_archive_own(const struct repo *r)
 {
 	static struct lineage l; /* large */
 	int64_t timeline = request_number(r->j, "timeline");
 	struct path file = path_of("%s/pg_wal/%08X.history", r->j->data.s, (uint32_t)timeline);
+	struct path ready = path_of(
+		"%s/pg_wal/archive_status/%08X.history.ready", r->j->data.s, (uint32_t)timeline);
+	for (struct wait w = wait_begin(ARCHIVER_MS, LOOK_MS);
+		files_exist(ready.s) && wait_more(&w);)
+		continue;
 	if (files_exist(file.s) && !lineage_read(r, timeline, &l))
 		repo_run(r, ASK_S,
 			(const char *[]){ "archive-push", "--no-archive-async", file.s, NULL });
