@@ -178,15 +178,26 @@ static void show(const void *arg)
 
 /* ---- waiting ---- */
 
-static bool has_primary(struct run *r, const char *name)
+static bool passes(struct run *r, const json_t *member, const char *check)
 {
 	struct answer a;
-	const json_t *m = member_find(&r->v, name);
-	if (m == NULL)
-		return true;
-	rest_call(r->c, m, "GET", "/primary", NULL, SHOW_MS, &a);
+	rest_call(r->c, member, "GET", check, NULL, SHOW_MS, &a);
 	answer_done(&a);
 	return a.status == 200;
+}
+
+static bool is_superseded(const struct run *r)
+{
+	json_auto_t *report = other_site_report(r->c, r->v.scope);
+	return other_site_supersedes(report);
+}
+
+/* A superseded site gets no primary, so there the kept replica only has to run. */
+static bool kept_replica_serves(struct run *r)
+{
+	const json_t *m = member_find(&r->v, r->u.keep);
+	return m == NULL || passes(r, m, "/primary") ||
+	       (passes(r, m, "/health") && is_superseded(r));
 }
 
 static bool replicas_have_followed(const struct run *r)
@@ -208,7 +219,7 @@ static bool has_settled(struct run *r, int64_t unchanged_ms)
 	switch (r->u.phase) {
 	case PGU_UPGRADED:
 		return replicas_have_followed(r) && (r->u.analyzed || unchanged_ms >= ANALYSIS_MS);
-	case PGU_REVERTED: return has_primary(r, r->u.keep);
+	case PGU_REVERTED: return kept_replica_serves(r);
 	default: return pgu_ended(&r->u);
 	}
 }
@@ -399,6 +410,10 @@ static void follow_back(struct run *r, struct pg_upgrade written, enum pgu_phase
 	follow(r, &written, before);
 	if (pgu_is_new(&r->u))
 		fail("The new version is still the cluster: %s", r->u.reason);
+	if (r->u.phase == PGU_REVERTED && is_superseded(r))
+		printf("This site gets no primary, because the other site was promoted. The other "
+		       "members take their base backups after `%s demote-cluster`.\n",
+			r->c->prog);
 }
 
 static void back(struct run *r)
@@ -431,10 +446,9 @@ static void back(struct run *r)
  * NULL at any other cluster. */
 static const json_t *member_of_superseded_site(const struct run *r)
 {
-	json_auto_t *report = other_site_report(r->c, r->v.scope);
 	const char *name;
 	json_t *word;
-	if (!pgu_is_new(&r->u) || pgu_ended(&r->u) || !other_site_supersedes(report))
+	if (!pgu_is_new(&r->u) || pgu_ended(&r->u) || !is_superseded(r))
 		return NULL;
 	json_object_foreach(json_object_get(r->f.state, "members"), name, word)
 	{

@@ -24,6 +24,7 @@ enum twist {
 	LATE = 1 << 11,
 	KEPT_FILE = 1 << 12,
 	EARLIER_DATA = 1 << 13,
+	DEMOTED = 1 << 14, /* the leader is a standby leader */
 };
 
 static const struct row {
@@ -118,6 +119,10 @@ static const struct row {
 		"waiting", NO_STEP, PGU_UPGRADED },
 	{ "new data is kept without a leader", PGU_REVERTED, "a", "c", "", 'D', NEW_DATA,
 		"waiting for the leader", NO_STEP, PGU_NONE },
+	{ "and replaced from a standby leader", PGU_REVERTED, "a", "b", "b", 'D',
+		NEW_DATA | DEMOTED, "base backup", NO_STEP, PGU_NONE },
+	{ "as is that of the kept one", PGU_FINISHED, "b", "a", "b", 'd', KEPT_FILE | DEMOTED,
+		"base backup", NO_STEP, PGU_NONE },
 };
 
 static void describe_upgrade(struct fx *f, const struct row *r)
@@ -168,6 +173,11 @@ static void describe_member(struct fx *f, const struct row *r)
 	facts->steps.of[PGU_STEP_FOLLOW].outcome =
 		r->twists & NO_PROOF ? STEP_FAILED : STEP_NOT_RUN;
 	facts->steps.of[PGU_STEP_DISCARD].outcome = STEP_OK;
+	f->set.standby_cluster = r->twists & DEMOTED;
+	for (unsigned i = 0; i < f->c.member_count && (r->twists & DEMOTED); i++) {
+		if (str_eq(f->members[i].name, r->leader))
+			FX_SET(f->members[i].role, "standby_leader");
+	}
 	if (r->twists & LINKED)
 		f->files.control = (struct pg_control){ .fault = PG_CONTROL_ABSENT };
 	if (r->twists & EARLIER_DATA)

@@ -191,8 +191,9 @@ static bool may_link(const struct step *s, const struct pg_upgrade *u, enum pgu_
 	       s->v->files->mark == PG_MARK_NONE && !op_gave_up(s, PGU_STEP_FOLLOW, PACK_MS);
 }
 
-/* Once the leader's primary runs, replaces this member's data with data of the cluster's major
- * version. The new data is hard-linked from the old files if possible, and otherwise cloned. */
+/* Once the leader runs, as a primary or a standby leader, replaces this member's data with data of
+ * the cluster's major version. The new data is hard-linked from the old files if possible, and
+ * otherwise cloned. */
 static bool catch_up(struct step *s, const struct pg_upgrade *u, enum pgu_data data)
 {
 	const struct member *leader = s->unlocked ? NULL : cluster_leader_peek(s->c);
@@ -205,7 +206,7 @@ static bool catch_up(struct step *s, const struct pg_upgrade *u, enum pgu_data d
 	if (s->paused)
 		return plan_stuck(
 			s, rule, "major upgrade: not replacing the data in maintenance mode");
-	if (leader == NULL || !str_eq(leader->role, "primary") ||
+	if (leader == NULL || !member_reports_leading(leader) ||
 		!str_eq(leader->state, "running") || s->v->store == STORE_FAILING ||
 		(pgu_is_new(u) && !pgu_ended(u) && part_of(s, leader->name) != PGU_PART_NEW))
 		return op_waits(s, rule, "waiting for the leader to accept connections");
