@@ -319,6 +319,7 @@ void inbox_open(struct worker *w)
 	w->pooler = (struct pooler){ .g = &w->g,
 		.store = &w->store,
 		.pg = &w->server.pg,
+		.site = &w->server.site.other,
 		.respond = on_json_response,
 		.arg = w };
 	w->server.pooler = &w->pooler;

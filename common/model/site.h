@@ -35,6 +35,9 @@ struct other_site {
 	char name[LIMIT_NAME];
 	bool responds;	   /* one of its nodes has reported within SITE_SILENT_MS */
 	bool old_release;  /* its nodes respond, but their release does not report */
+	bool all_report;   /* each of its members has reported at some time, so none runs 0.3.0 */
+	bool refuses;	   /* it does not take this node for one of its linked site */
+	bool is_refused;   /* it is silent, and an unknown client claims to be one of its nodes */
 	int64_t contact_s; /* this machine's wall clock at the last report; 0 = there was none */
 	struct site_order order;
 	/* The highest rank that this site is known to have had. It is above the present one if the

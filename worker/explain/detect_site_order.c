@@ -1,4 +1,4 @@
-/* The conditions of two linked sites of which neither is a standby cluster. Worker process. */
+/* The conditions of two linked sites of which both have or could get a primary. Worker process. */
 #include "common/core/clock.h"
 #include "worker/explain/explain.h"
 
@@ -47,11 +47,23 @@ static void detect_undemoted(struct explain *ex)
 		.previous = undemoted, .reason = buf_str(&reason));
 }
 
+static void detect_refusal(struct explain *ex)
+{
+	const struct other_site *other = &ex->server->site.other;
+	if (other->refuses || other->is_refused)
+		condition_holds(&ex->conditions, CONDITION_SITE_LINK_BROKEN, .member = other->name,
+			.reason = other->refuses
+					  ? "that site refuses this one's reports"
+					  : "none of its known nodes reports, and this site "
+					    "refuses an unknown client that claims to be one");
+}
+
 void detect_site_order(struct explain *ex)
 {
 	const struct other_site *other = &ex->server->site.other;
 	enum site_standing standing = site_standing(&ex->g->set, other);
 	AUTO(buf) reason = BUF_INIT(FIELD_TEXT_BYTES);
+	detect_refusal(ex);
 	if (standing != SITE_LATER)
 		ex->site_contact_before_s = other->contact_s;
 	if (standing == SITE_ALONE)

@@ -163,13 +163,16 @@ static bool old_release_may_run(const struct cluster *c)
 	return slots_of_present < c->retain_count;
 }
 
-/* The poolers of this release get one ttl to move from the function to the views. */
+/* The poolers of this release get one ttl to move from the function to the views. Those of a
+ * second site use the same catalog. */
 static void decide_on_old_function(struct auth_role *a)
 {
 	int64_t now_ms = clock_boot_ms();
 	if (a->drops_old_function)
 		return;
-	if (!a->role_enabled || old_release_may_run(a->pooler->store->c))
+	const struct other_site *site = a->pooler->site;
+	if (!a->role_enabled || old_release_may_run(a->pooler->store->c) ||
+		(site->linked && !site->all_report))
 		a->unneeded_since_ms = 0;
 	else if (a->unneeded_since_ms == 0)
 		a->unneeded_since_ms = now_ms;

@@ -19,6 +19,7 @@
  *   lookup.c     the SQL for that */
 #pragma once
 #include "common/config/sections/pooler.h"
+#include "common/model/site.h"
 #include "worker/base/base.h"
 #include "worker/pooler/port_check.h"
 #include "worker/postgres/pgctx.h"
@@ -136,6 +137,7 @@ struct pooler {
 	struct worker_base *g;
 	const struct store *store;
 	const struct pgctx *pg;
+	const struct other_site *site;
 	void (*respond)(uint64_t id, unsigned status, const char *json, void *arg);
 	void *arg;
 

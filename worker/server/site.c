@@ -11,7 +11,8 @@
 #include "common/status/site_json.h"
 
 #define READ_MS	      1000
-#define ASKED_READ_MS 50 /* while a promotion waits for the other site */
+#define REFUSAL_MS    60000 /* a sender may wait for each silent node before its next attempt */
+#define ASKED_READ_MS 50    /* while a promotion waits for the other site */
 
 /* ---- this member's report ---- */
 
@@ -69,10 +70,10 @@ static void take_report(const json_t *report, struct other_site *o)
 	o->lsn = (uint64_t)json_path_int(report, "lsn");
 }
 
-static bool is_recent(const json_t *doc, const char *key, int64_t now_ms)
+static bool is_within(const json_t *doc, const char *key, int64_t now_ms, int64_t age_ms)
 {
 	int64_t at_ms = json_path_int(doc, key);
-	return at_ms > 0 && at_ms <= now_ms && now_ms - at_ms < SITE_SILENT_MS;
+	return at_ms > 0 && at_ms <= now_ms && now_ms - at_ms < age_ms;
 }
 
 /* A file that cannot be read changes nothing, so a promotion of the other site stays known. */
@@ -80,14 +81,17 @@ static void read_other(const struct server *srv, struct other_site *o, int64_t n
 {
 	struct err err = ERR_INIT;
 	AUTO(buf) text = BUF_INIT(SITE_FILE_BYTES);
-	o->responds = o->old_release = false;
+	o->responds = o->old_release = o->refuses = o->is_refused = false;
 	if (runfile_read(srv->g->welcome.runtime_dir, OTHER_SITE_FILE, &text, &err) != ERR_OK)
 		return;
 	json_auto_t *doc = json_read_str(buf_str(&text));
 	if (!json_is_object(doc))
 		return;
-	o->responds = is_recent(doc, "heard_ms", now_ms);
-	o->old_release = !o->responds && is_recent(doc, "old_release_ms", now_ms);
+	o->responds = is_within(doc, "heard_ms", now_ms, SITE_SILENT_MS);
+	o->old_release = !o->responds && is_within(doc, "old_release_ms", now_ms, SITE_SILENT_MS);
+	o->all_report = json_is_true(json_object_get(doc, "all_report"));
+	o->refuses = is_within(doc, "refused_ms", now_ms, REFUSAL_MS);
+	o->is_refused = !o->responds && is_within(doc, "stranger_ms", now_ms, REFUSAL_MS);
 	o->contact_s = json_path_int(doc, "contact");
 	o->answered_ms = json_path_int(doc, "answered_ms");
 	o->order = site_order_decode(json_object_get(doc, "other"));

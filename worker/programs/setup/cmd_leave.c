@@ -125,6 +125,47 @@ static const char *needs_first(struct setup *s, const json_t *registry, const ch
 	return down;
 }
 
+static enum err_code refuse_for_site(const json_t *registry, const char *name, struct err *err)
+{
+	const char *site = json_path_or_empty(registry, "site.scope");
+	return err_set(err, ERR_STATE, 0,
+		"the site %s has not confirmed that it knows another node than %s that runs here, "
+		"so the sites might not find each other again, and both could get a primary: "
+		"repeat this command when that site responds. If it is lost for good, first run "
+		"pgregent leave --site %s",
+		site, name, site);
+}
+
+static bool site_needs(const json_t *registry, const char *leaving, const struct probed_nodes *seen)
+{
+	json_auto_t *down = json_object();
+	for (unsigned i = 0; i < seen->count; i++) {
+		if (seen->states[i] == STATE_SILENT)
+			json_object_set_new(down, seen->names[i], json_true());
+	}
+	return site_needs_node(registry, leaving, down);
+}
+
+/* The other site confirms a node some seconds after its join. */
+static enum err_code check_site_contact(
+	struct setup *s, const struct entry *e, const char *name, struct err *err)
+{
+	AUTO(entry) now = { .doc = json_incref(e->doc) };
+	if (json_object_get(e->doc, "site") == NULL)
+		return ERR_OK;
+	struct probed_nodes seen = probe_nodes(s, e->doc);
+	for (struct wait w = wait_begin(DOWN_MS, POLL_MS); site_needs(now.doc, name, &seen);) {
+		if (!wait_more(&w))
+			return refuse_for_site(e->doc, name, err);
+		alive_say(ALIVE_S);
+		probe_silent_nodes(s, &seen);
+		if (registry_change(&s->node, s->registry, DCS_PATIENCE_MS, NULL, NULL, &now,
+			    err) != ERR_OK)
+			return err->code;
+	}
+	return ERR_OK;
+}
+
 static enum err_code check_leave(
 	struct setup *s, const struct entry *e, const char *name, struct err *err)
 {
@@ -135,7 +176,8 @@ static enum err_code check_leave(
 	if (json_path_int(node, "postgres") != 0 && registry_data_nodes(e->doc) == 1)
 		return err_set(
 			err, ERR_STATE, 0, "%s is the only node with data, and cannot leave", name);
-	if (check_not_needed(s, e->base, name, err) != ERR_OK)
+	if (check_site_contact(s, e, name, err) != ERR_OK ||
+		check_not_needed(s, e->base, name, err) != ERR_OK)
 		return err->code;
 	const char *down = needs_first(s, e->doc, name);
 	if (down != NULL)
@@ -196,6 +238,8 @@ static enum err_code remove_node(json_t *registry, void *arg, struct err *err)
 	/* Another leave may have come between the check and this write. */
 	if (json_path_int(node, "postgres") != 0 && registry_data_nodes(registry) == 1)
 		return err_set(err, ERR_STATE, 0, "%s is the only node with data", name);
+	if (site_needs_node(registry, name, NULL))
+		return refuse_for_site(registry, name, err);
 	if (json_object_size(left) >= LEFT_MAX)
 		json_object_del(left, json_object_iter_key(json_object_iter(left)));
 	if (json_object_set(left, name, node) < 0 ||
@@ -417,6 +461,7 @@ static enum err_code remove_site(json_t *registry, void *name, struct err *err)
 		return ERR_OK;
 	json_object_del(registry, "site");
 	json_object_del(registry, "site_order");
+	json_object_del(registry, "site_knows");
 	json_object_set_new(registry, "former_site", json_string(name));
 	settings_count_change(registry);
 	return ERR_OK;

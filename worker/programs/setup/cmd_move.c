@@ -15,6 +15,7 @@
 #include "worker/programs/etcd/managed/managed.h"
 #include "worker/programs/etcd/managed/moves.h"
 #include "worker/programs/etcd/managed/private_files.h"
+#include "worker/programs/etcd/managed/site.h"
 #include "worker/programs/setup/setup.h"
 
 /* The address in the configuration may have been edited, so only the key identifies the node. */
@@ -81,6 +82,79 @@ static enum err_code check_others_stopped(struct setup *s, const json_t *moved, 
 	return ERR_OK;
 }
 
+/* ---- the second site ---- */
+
+/* The part of {NAME: IP} that is about the linked site, as a new reference. */
+static json_t *site_addresses(const json_t *registry, const json_t *addresses)
+{
+	json_t *found = json_object(), *address;
+	const char *name;
+	json_object_foreach((json_t *)addresses, name, address)
+	{
+		if (registry_node(registry, name) == NULL &&
+			registry_node(json_object_get(registry, "site"), name) != NULL)
+			json_object_set(found, name, address);
+	}
+	return found;
+}
+
+/* A site that is still at its address gets the new ones from this site's agents. */
+static enum err_code check_site_contact(
+	const struct setup *s, const json_t *moved, const json_t *addresses, struct err *err)
+{
+	json_auto_t *given = site_addresses(s->registry, addresses);
+	const char *name, *example = "";
+	json_t *node;
+	if (json_object_size(given) > 0 ||
+		!site_contact_ends(s->registry, json_object_get(moved, "nodes")))
+		return ERR_OK;
+	json_object_foreach(json_path(s->registry, "site.nodes"), name, node)
+	{
+		struct raft_place at;
+		alive_say(ALIVE_S);
+		AUTO_FD fd = registry_place(node, &at)
+				     ? wire_connect(at.host, at.port + RAFT_JOIN_PORT, NULL)
+				     : -1;
+		if (fd >= 0)
+			return ERR_OK;
+		example = name;
+	}
+	return err_set(err, ERR_STATE, 0,
+		"the site %s does not respond, and would know no address of this site, so the "
+		"sites "
+		"might not find each other again, and both could get a primary: repeat this "
+		"command "
+		"when that site responds, or add the address at which one of its nodes will "
+		"return, "
+		"as in %s=%s",
+		json_path_or_empty(s->registry, "site.scope"), example,
+		json_path_or_empty(
+			registry_node(json_object_get(s->registry, "site"), example), "host"));
+}
+
+static enum err_code enter_addresses(json_t *registry, void *addresses, struct err *err)
+{
+	return moves_enter(registry, addresses, err);
+}
+
+/* This node keeps its address, and its agent runs. */
+static enum err_code move_site_only(struct setup *s, const json_t *addresses, struct err *err)
+{
+	AUTO(entry) e = { .doc = NULL };
+	json_auto_t *given = site_addresses(s->registry, addresses);
+	printf("The node %s has the address %s already.\n", s->name, s->host);
+	if (json_object_size(given) == 0)
+		return ERR_OK;
+	if (registry_change(&s->node, s->registry, DCS_PATIENCE_MS, enter_addresses, given, &e,
+		    err) != ERR_OK)
+		return err->code;
+	printf("This site now calls the site %s at the given addresses.\n",
+		json_path_or_empty(e.doc, "site.scope"));
+	return ERR_OK;
+}
+
+/* ---- this node ---- */
+
 static enum err_code check_move(struct setup *s, const json_t *addresses, struct err *err)
 {
 	json_auto_t *moved = json_deep_copy(s->registry);
@@ -100,7 +174,9 @@ static enum err_code check_move(struct setup *s, const json_t *addresses, struct
 	if (port < 0)
 		return err_set(err, ERR_SYS, errno, "could not listen on %s",
 			address_text(s->host, s->node.set.self.port));
-	return check_others_stopped(s, moved, err);
+	if (check_others_stopped(s, moved, err) != ERR_OK)
+		return err->code;
+	return check_site_contact(s, moved, addresses, err);
 }
 
 /* etcd must not run as root, and the configuration's directory belongs to root. */
@@ -159,10 +235,8 @@ enum err_code command_move(struct setup *s, struct err *err)
 		if (!str_eq(known[i], s->host))
 			old[count++] = known[i];
 	}
-	if (old[0] == NULL && node_store_pid(s) != 0) {
-		printf("The node %s has the address %s already.\n", s->name, s->host);
-		return ERR_OK;
-	}
+	if (old[0] == NULL && node_store_pid(s) != 0)
+		return move_site_only(s, addresses, err);
 	if (check_move(s, addresses, err) != ERR_OK ||
 		config_address_replace(s, old, &config, err) != ERR_OK ||
 		move_member_as_user(s, addresses, err) != ERR_OK ||

@@ -114,6 +114,7 @@ static json_t *still_due(const struct setup *s, const json_t *addresses, const j
 	json_object_foreach((json_t *)addresses, name, address)
 	{
 		if (str_eq(name, s->name) ||
+			registry_node(json_object_get(registry, "site"), name) != NULL ||
 			json_equal(json_path(registry_node(registry, name), "raft"),
 				json_path(registry_node(s->registry, name), "raft")))
 			json_object_set(due, name, address);

@@ -47,7 +47,8 @@ static const struct command {
 		"vip; KEY= removes it." },
 	{ "move", MOVE, WORDS_MAX, "[OPTIONS] [NAME=IP]...",
 		"Gives this node, whose agent is stopped, a new address, and starts the agent.\n"
-		"If several nodes move at once, run it on each, with NAME=IP for all of them." },
+		"If several nodes move at once, run it on each, with NAME=IP for all of them.\n"
+		"NAME may also be a node of the second site, if both sites have moved." },
 	{ "leave", LEAVE, 1, "[OPTIONS] [NAME]",
 		"Removes the node NAME, by default this one, and replaces the certificate\n"
 		"authorities that it knows. Its data directory is kept." },
@@ -102,7 +103,7 @@ static const struct option {
 	{ "backup", "WHERE", INIT | SET, TEXT, AT(backup),
 		"back up to this shared directory, as this YAML file says, or none" },
 	{ "standby-of", "TOKEN", INIT, TEXT, AT(standby_of),
-		"become the second site of the cluster that printed TOKEN" },
+		"become the second site of TOKEN's cluster (experimental)" },
 	{ "from-backup", "WHERE", INIT, TEXT, AT(from_backup),
 		"restore the data from this directory, or as this file says" },
 	{ "from-stanza", "NAME", INIT, TEXT, AT(from_stanza),

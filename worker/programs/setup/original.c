@@ -14,6 +14,7 @@
 #include "common/core/iso8601.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
+#include "worker/programs/etcd/managed/site.h"
 #include "worker/programs/setup/setup.h"
 
 #define TEXT_MAX (2 * 1024 * 1024)
@@ -171,6 +172,25 @@ static void print_omitted_settings(const struct setup *s, const json_t *saved)
 	}
 }
 
+/* The slot is the only trace of a linked site that all releases have saved. */
+static void print_lost_link(const json_t *saved)
+{
+	json_auto_t *of_site = site_slot();
+	const char *name;
+	json_t *slot;
+	json_object_foreach(json_path(saved, "dynamic.slots"), name, slot)
+	{
+		if (str_starts(name, SITE_SLOT_PREFIX) && str_is_slot_name(name) &&
+			json_equal(slot, of_site))
+			printf("WARNING: the original is linked to the site %s, and this cluster "
+			       "is not. If it "
+			       "replaces the original, NOTHING PREVENTS A PRIMARY AT BOTH SITES: "
+			       "stop that "
+			       "site, and create it again with init --standby-of.\n",
+				name + strlen(SITE_SLOT_PREFIX));
+	}
+}
+
 void original_print(const struct setup *s)
 {
 	const json_t *saved = json_object_get(s->original, "settings");
@@ -180,6 +200,7 @@ void original_print(const struct setup *s)
 		json_path_str(s->original, "backup"));
 	for (size_t i = 0; i < json_array_size(warnings); i++)
 		printf("WARNING: %s.\n", json_string_value(json_array_get(warnings, i)));
+	print_lost_link(saved);
 	if (saved != NULL)
 		printf("It gets the original's settings and pg_hba as of %s.\n",
 			time_text(json_object_get(saved, "saved")));

@@ -57,7 +57,7 @@ static json_t *first_configuration(const struct setup *s, const json_t *theirs)
 enum err_code second_site_link(struct setup *s, const json_t *identity, struct err *err)
 {
 	json_auto_t *more = json_pack("{s:s,s:o}", "scope", s->node.scope, "site",
-		site_describe(s->registry, s->authorities));
+		site_describe(s->registry, s->authorities, NULL));
 	json_auto_t *response = join_call(s, identity, "site-link", more, err);
 	if (response == NULL ||
 		site_store(s->registry, json_object_get(response, "site"), err) != ERR_OK)

@@ -327,9 +327,10 @@ static json_t *link_site(struct node *n, json_t *request, bool commit, struct er
 		return NULL;
 	log_info("linked a second site name=%s address=%s", scope,
 		json_path_str(request, "node.host"));
-	return json_pack("{s:o,s:O,s:O*,s:O*}", "site", site_describe(e.doc, m->authorities),
-		"config", config, "authority", json_object_get(m->authorities, "postgres"),
-		"adopted", json_object_get(e.doc, "adopted"));
+	return json_pack("{s:o,s:O,s:O*,s:O*}", "site",
+		site_describe(e.doc, m->authorities, config), "config", config, "authority",
+		json_object_get(m->authorities, "postgres"), "adopted",
+		json_object_get(e.doc, "adopted"));
 }
 
 /* A node that has left can issue itself any certificate of the old authorities. So only the key

@@ -36,8 +36,8 @@ struct managed {
 		pid_t pid;
 		json_t *sent; /* the last description */
 		int64_t next_ms;
-		bool failed;
-		pid_t watcher; /* site_watcher.c, as the next two */
+		bool failed, accepted; /* of the last attempt to send it */
+		pid_t watcher;	       /* site_watcher.c, as the next two */
 		int watcher_fd;
 		int64_t watcher_next_ms;
 	} site;

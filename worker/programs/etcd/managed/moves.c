@@ -14,7 +14,9 @@ enum err_code moves_enter(json_t *registry, const json_t *addresses, struct err 
 	json_object_foreach((json_t *)addresses, name, address)
 	{
 		const char *host = json_string_value(address);
-		json_t *node = registry_node(registry, name);
+		json_t *own = registry_node(registry, name);
+		json_t *node =
+			own != NULL ? own : registry_node(json_object_get(registry, "site"), name);
 		struct raft_place at;
 		if (!registry_place(node, &at))
 			return err_set(err, ERR_NOTFOUND, 0,
@@ -33,7 +35,8 @@ enum err_code moves_enter(json_t *registry, const json_t *addresses, struct err 
 				"first, "
 				"in a command of its own",
 				name, host, holder);
-		if (json_object_set_new(node, "former", json_string(at.text)) < 0 ||
+		if ((own != NULL &&
+			    json_object_set_new(node, "former", json_string(at.text)) < 0) ||
 			json_object_set(node, "raft", place) < 0 ||
 			json_object_set(node, "host", address) < 0)
 			return err_set(err, ERR_NOMEM, 0, "out of memory");

@@ -6,7 +6,8 @@
 #pragma once
 #include "worker/programs/etcd/managed/registry.h"
 
-/* Gives the nodes of the registry the addresses {NAME: IP}; their ports stay. No I/O. */
+/* Gives the nodes of the registry the addresses {NAME: IP}; their ports stay. A name may also be
+ * one of the linked site, which cannot say so itself if both sites have moved. No I/O. */
 MUST_USE enum err_code moves_enter(json_t *registry, const json_t *addresses, struct err *err);
 /* Makes the next write of an unfinished change. False: there is none. */
 bool moves_step(struct node *n, struct entry *registry, const json_t *members);

@@ -1,12 +1,14 @@
 /* See pki.h. */
 #include "worker/programs/etcd/managed/pki.h"
 
+#include <gnutls/abstract.h>
 #include <gnutls/crypto.h>
 #include <gnutls/x509.h>
 #include <stdio.h>
 #include <string.h>
 
 #include "common/core/str.h"
+#include "common/ext/b64.h"
 #include "common/ext/json.h"
 #include "worker/programs/etcd/x509.h"
 
@@ -170,6 +172,36 @@ bool pki_signed_by(const gnutls_datum_t *crt_der, const gnutls_datum_t *authorit
 	return import_crt(&crt, *crt_der, GNUTLS_X509_FMT_DER) >= 0 &&
 	       import_crt(&issuer, *authority_der, GNUTLS_X509_FMT_DER) >= 0 &&
 	       is_signed(crt, issuer);
+}
+
+json_t *pki_sign(const json_t *authority, const char *text)
+{
+	AUTO_KEY key = NULL;
+	gnutls_privkey_t signer = NULL;
+	gnutls_datum_t data = pki_datum(text), signature = { NULL, 0 };
+	bool ok = import_key(&key, json_path_str(authority, "key")) >= 0 &&
+		  gnutls_privkey_init(&signer) >= 0 &&
+		  gnutls_privkey_import_x509(signer, key, 0) >= 0 &&
+		  gnutls_privkey_sign_data(signer, GNUTLS_DIG_SHA256, 0, &data, &signature) >= 0;
+	AUTO_FREE char *coded = ok ? b64_encode(signature.data, signature.size) : NULL;
+	gnutls_free(signature.data);
+	gnutls_privkey_deinit(signer);
+	return coded != NULL ? json_string(coded) : NULL;
+}
+
+bool pki_verify(const char *authority_crt, const char *text, const char *signature)
+{
+	AUTO_CRT crt = NULL;
+	gnutls_pubkey_t key = NULL;
+	size_t len = 0;
+	AUTO_FREE char *bytes = b64_decode(signature, &len);
+	gnutls_datum_t data = pki_datum(text), given = { (unsigned char *)bytes, (unsigned)len };
+	bool ok = bytes != NULL &&
+		  import_crt(&crt, pki_datum(authority_crt), GNUTLS_X509_FMT_PEM) >= 0 &&
+		  gnutls_pubkey_init(&key) >= 0 && gnutls_pubkey_import_x509(key, crt, 0) >= 0 &&
+		  gnutls_pubkey_verify_data2(key, GNUTLS_SIGN_ECDSA_SHA256, 0, &data, &given) >= 0;
+	gnutls_pubkey_deinit(key);
+	return ok;
 }
 
 static void to_hex(bool ok, const unsigned char *hash, char out[static PKI_HASH_TEXT])

@@ -38,6 +38,10 @@ bool pki_has_names(const char *crt, const struct pki_subject *subject);
 
 bool pki_are_certificates(const char *pem); /* one or more, and all can be read */
 
+/* The authority's signature of a text, in Base64, as a new reference; or NULL. */
+json_t *pki_sign(const json_t *authority, const char *text);
+bool pki_verify(const char *authority_crt, const char *text, const char *signature);
+
 /* SHA-256 in hexadecimal digits; "" when the input cannot be read. */
 void pki_hash(const void *bytes, size_t len, char out[static PKI_HASH_TEXT]);
 void pki_fingerprint(const char *crt, char out[static PKI_HASH_TEXT]);

@@ -15,6 +15,7 @@
  *   recovered  when --recover-store last ran; a higher value replaces the etcd cluster of
  *              a lower one
  *   site       the linked site (site.h); former_site is the name of the last removed one
+ *   site_knows what that site knows of this one (site_trust.h)
  *   site_order which of the two sites was promoted last (site_reports.h)
  *
  *   quorum_follows  the default of synchronous_node_count follows the nodes. A cluster that

@@ -5,14 +5,24 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "common/config/load/dynamic.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
 #include "worker/programs/etcd/managed/authorities.h"
 #include "worker/programs/etcd/managed/private_files.h"
 
-#define SITE_PEM_BYTES 32768
+#define SITE_PEM_BYTES	    32768
+#define EPOCHS_PER_RECOVERY 1000
 
-json_t *site_describe(const json_t *registry, const json_t *authorities)
+/* The DCS may have been recovered on a node that had missed some epochs, and the other site ignores
+ * a description with a lower number. "recovered" is a time in seconds. */
+static json_int_t description_epoch(const json_t *registry)
+{
+	return json_path_int(registry, "recovered") * EPOCHS_PER_RECOVERY +
+	       json_path_int(registry, "epoch");
+}
+
+json_t *site_describe(const json_t *registry, const json_t *authorities, const json_t *config)
 {
 	AUTO(buf) clients = BUF_INIT(SITE_PEM_BYTES);
 	json_t *nodes = json_object(), *node;
@@ -26,9 +36,12 @@ json_t *site_describe(const json_t *registry, const json_t *authorities)
 				json_object_get(node, "postgres"), "key",
 				json_object_get(node, "key")));
 	}
-	return json_pack("{s:O*,s:O*,s:o,s:s,s:s}", "scope", json_object_get(registry, "scope"),
-		"epoch", json_object_get(registry, "epoch"), "nodes", nodes, "clients",
-		buf_str(&clients), "servers",
+	return json_pack("{s:O*,s:O*,s:I,s:o*,s:o,s:s,s:s}", "scope",
+		json_object_get(registry, "scope"), "rotate", json_object_get(registry, "rotate"),
+		"epoch", description_epoch(registry), "primary",
+		json_object_size(config) > 0 ? json_boolean(!dynamic_is_standby_cluster(config))
+					     : NULL,
+		"nodes", nodes, "clients", buf_str(&clients), "servers",
 		json_path_or_empty(registry, "settings.server_authorities"));
 }
 
@@ -132,8 +145,10 @@ enum err_code site_store(json_t *registry, const json_t *description, struct err
 	/* A late message must not bring back an authority that a leave has replaced. */
 	if (json_path_int(description, "epoch") < json_path_int(registry, "site.epoch"))
 		return ERR_OK;
-	if (known == NULL) /* The promotions of a former site do not count. */
+	if (known == NULL) { /* What a former site did and knew does not count. */
 		json_object_del(registry, "site_order");
+		json_object_del(registry, "site_knows");
+	}
 	return json_object_set(registry, "site", (json_t *)description) == 0
 		       ? ERR_OK
 		       : err_set(err, ERR_NOMEM, 0, "out of memory");

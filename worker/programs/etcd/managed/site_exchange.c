@@ -16,7 +16,6 @@
 #include "worker/programs/etcd/managed/private_files.h"
 #include "worker/programs/etcd/managed/site.h"
 #include "worker/programs/etcd/managed/site_reports.h"
-#include "worker/programs/etcd/managed/wire.h"
 
 #define DCS_MS	  8000
 #define RETRY_MS  200
@@ -130,41 +129,63 @@ static void keep_order(struct node *n, const struct entry *registry, struct entr
 /* ---- receiving ---- */
 
 struct update {
-	const json_t *description;
+	const json_t *request;
 	const char *peer_key;
 };
-
-static enum err_code check_sender(const json_t *registry, const char *peer_key, struct err *err)
-{
-	return registry_find(json_object_get(registry, "site"), "nodes", "key", peer_key) != NULL
-		       ? ERR_OK
-		       : err_set(err, ERR_DENIED, 0, "the client is not a node of a linked site");
-}
 
 static enum err_code take_update(json_t *registry, void *arg, struct err *err)
 {
 	const struct update *u = arg;
-	return check_sender(registry, u->peer_key, err) == ERR_OK
-		       ? site_store(registry, u->description, err)
+	return site_check_sender(registry, u->request, u->peer_key, err) == ERR_OK
+		       ? site_store(registry, json_object_get(u->request, "site"), err)
 		       : err->code;
+}
+
+/* A site that runs a release before 0.5.0 cannot vouch for its new nodes, and does not report that
+ * they are refused. The claim is not proved, so it leads to nothing but a condition. A removed node
+ * that still runs has an older epoch. */
+static void note_stranger(const struct node *n, const json_t *request, bool refused)
+{
+	const json_t *known = n->managed->registry;
+	if (json_equal(json_path(request, "site.scope"), json_path(known, "site.scope")) &&
+		json_path_int(request, "site.epoch") >= json_path_int(known, "site.epoch"))
+		site_reports_mark(n, known, "stranger_ms", refused);
 }
 
 json_t *site_receive(struct node *n, const json_t *request, const char *peer_key, struct err *err)
 {
 	const json_t *known = n->managed->registry;
-	struct update u = { json_object_get(request, "site"), peer_key };
+	struct update u = { request, peer_key };
 	AUTO(entry) e = { .doc = NULL };
-	return check_sender(known, peer_key, err) == ERR_OK &&
-			       registry_change(n, known, DCS_MS, take_update, &u, &e, err) == ERR_OK
+	bool refused = site_check_sender(known, request, peer_key, err) != ERR_OK;
+	note_stranger(n, request, refused);
+	return !refused && registry_change(n, known, DCS_MS, take_update, &u, &e, err) == ERR_OK
 		       ? json_object()
 		       : NULL;
 }
 
 /* ---- sending ---- */
 
+static bool is_refusal(const struct err *err)
+{
+	return err->code == ERR_STATE && str_eq(err->text, SITE_REFUSAL);
+}
+
+json_t *site_call(
+	const struct node *n, const struct wire_client *c, json_t *request, struct err *err)
+{
+	json_t *response = wire_call(c, request, err);
+	if (response != NULL || !is_refusal(err))
+		return response;
+	json_object_set_new(
+		request, "vouchers", site_vouchers(n->managed->authorities, n->managed->key));
+	*err = (struct err)ERR_INIT;
+	return wire_call(c, request, err);
+}
+
 /* The description has no secret, and the receiver's authority may have been replaced since it was
  * last heard of. So the receiver's certificate is not checked. */
-static bool send_description(const struct node *n, const json_t *description)
+static bool send_description(const struct node *n, const json_t *description, bool *out_refused)
 {
 	AUTO(buf) crt = BUF_INIT(PRIVATE_FILE_MAX);
 	AUTO(buf) key = BUF_INIT(PRIVATE_FILE_MAX);
@@ -187,12 +208,33 @@ static bool send_description(const struct node *n, const json_t *description)
 			.key = buf_str(&key),
 			.timeout_ms = CALL_MS };
 		alive_say(ALIVE_S);
-		json_auto_t *response = wire_call(&client, request, &err);
+		json_auto_t *response = site_call(n, &client, request, &err);
 		if (response != NULL)
 			return true;
+		*out_refused |= is_refusal(&err);
 		log_debug("could not inform the other site: %s", err.text);
 	}
 	return false;
+}
+
+static bool inform_site(const struct node *n, const json_t *description)
+{
+	bool refused = false, accepted = send_description(n, description, &refused);
+	site_reports_mark(n, n->managed->registry, "refused_ms", refused && !accepted);
+	return accepted;
+}
+
+/* A write that fails is repeated by the next round. */
+static void keep_knowledge(struct node *n, const struct entry *registry, const json_t *description)
+{
+	json_auto_t *knows = site_knowledge(description);
+	if (json_equal(knows, json_object_get(registry->doc, "site_knows")))
+		return;
+	AUTO(entry) next = *registry;
+	next.doc = json_copy(registry->doc);
+	if (json_object_set(next.doc, "site_knows", knows) == 0 &&
+		registry_put(n, &next, NULL) == ERR_OK)
+		managed_hurry(n);
 }
 
 /* A child process sends, because a site that is down must not delay the rounds. */
@@ -211,14 +253,18 @@ void site_step(struct node *n, const struct entry *registry)
 	}
 	if (m->site.pid != 0 || !authorities_complete(m->authorities, registry->doc))
 		return;
-	json_t *description = site_describe(registry->doc, m->authorities);
-	bool is_due = !json_equal(description, m->site.sent) || clock_boot_ms() >= m->site.next_ms;
+	json_t *description = site_describe(registry->doc, m->authorities, config.doc);
+	bool changed = !json_equal(description, m->site.sent);
+	bool is_due = changed || clock_boot_ms() >= m->site.next_ms;
+	m->site.accepted &= !changed;
+	if (m->site.accepted)
+		keep_knowledge(n, registry, description);
 	json_decref(m->site.sent);
 	m->site.sent = description;
 	pid_t pid = is_due ? fork() : -1;
 	if (pid == 0) {
 		managed_in_child(n);
-		_exit(!send_description(n, description));
+		_exit(!inform_site(n, description));
 	}
 	m->site.pid = pid > 0 ? pid : 0;
 }
@@ -242,7 +288,10 @@ bool site_reaped(struct node *n, pid_t pid, int status)
 	if (status == 0 && m->site.failed)
 		log_info("the other site accepts this site's addresses and authorities again");
 	m->site.pid = 0;
+	if (status == 0 && !m->site.accepted)
+		m->next_ms = 0; /* pgregent leave may be waiting for site_knows. */
 	m->site.failed = status != 0;
+	m->site.accepted = status == 0;
 	m->site.next_ms = clock_boot_ms() + (m->site.failed ? FAILED_MS : REPEAT_MS);
 	return true;
 }

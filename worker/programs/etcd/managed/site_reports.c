@@ -12,9 +12,11 @@
 #include "common/ext/json.h"
 #include "common/status/site_json.h"
 #include "worker/programs/etcd/managed/managed.h"
+#include "worker/programs/etcd/managed/site_trust.h"
 
 #define LOCK_FILE    "other-site.lock"
 #define REPORT_BYTES 2048
+#define REPORTS_MAX  (2 * REGISTRY_NODES_MAX) /* of known nodes, and of their successors */
 #define SAME_TIME_S  8 /* reports within this time of the last one are of the same round */
 
 void site_order_raise(json_t *doc, const char *key, const json_t *order)
@@ -43,6 +45,28 @@ static bool describes_better(const json_t *a, const json_t *b)
 	return json_path_int(a, key) > json_path_int(b, key);
 }
 
+static bool is_accepted(const json_t *registry, const char *key, const json_t *report)
+{
+	char authority[PKI_HASH_TEXT];
+	if (site_has_key(registry, key))
+		return true;
+	site_voucher_authority(registry, authority);
+	return authority[0] != '\0' && str_eq(json_path_str(report, "voucher"), authority);
+}
+
+static bool all_report(const json_t *reports, const json_t *registry)
+{
+	const char *name;
+	json_t *node;
+	json_object_foreach(json_path(registry, "site.nodes"), name, node)
+	{
+		if (json_path_int(node, "postgres") != 0 &&
+			json_object_get(reports, json_path_or_empty(node, "key")) == NULL)
+			return false;
+	}
+	return json_object_size(reports) > 0;
+}
+
 void site_reports_sum_up(json_t *heard, const json_t *registry)
 {
 	json_t *nodes = json_map_at(heard, "nodes"), *report, *best = NULL;
@@ -55,7 +79,7 @@ void site_reports_sum_up(json_t *heard, const json_t *registry)
 	site_order_raise(heard, "other", json_path(registry, "site_order.other"));
 	json_object_foreach_safe(nodes, next, key, report)
 	{
-		if (registry_find(json_object_get(registry, "site"), "nodes", "key", key) == NULL) {
+		if (!is_accepted(registry, key, report)) {
 			json_object_del(nodes, key);
 			continue;
 		}
@@ -73,6 +97,7 @@ void site_reports_sum_up(json_t *heard, const json_t *registry)
 			best = report;
 	}
 	json_object_set(heard, "best", best != NULL ? best : json_null());
+	json_object_set_new(heard, "all_report", json_boolean(all_report(nodes, registry)));
 	json_object_set_new(heard, "contact", json_integer(contact_s));
 	json_object_set_new(heard, "heard_ms", json_integer(heard_ms));
 }
@@ -123,12 +148,27 @@ void site_reports_add(const struct node *n, const json_t *registry, json_t *fiel
 		log_warning("could not pass on the other site's report: %s", err.text);
 }
 
+void site_reports_mark(const struct node *n, const json_t *registry, const char *field, bool now)
+{
+	site_reports_add(
+		n, registry, json_pack("{s:I}", field, (json_int_t)(now ? clock_boot_ms() : 0)));
+}
+
 void site_reports_add_node(
 	const struct node *n, const json_t *registry, const char *key, const json_t *report)
 {
 	if (!json_is_object(report) || json_dumpb(report, NULL, 0, JSON_COMPACT) > REPORT_BYTES)
 		return;
+	char authority[PKI_HASH_TEXT] = "";
+	if (!site_has_key(registry, key)) {
+		json_auto_t *heard = site_reports_read(n, registry);
+		const json_t *nodes = json_object_get(heard, "nodes");
+		if (json_object_size(nodes) >= REPORTS_MAX && json_object_get(nodes, key) == NULL)
+			return;
+		site_voucher_authority(registry, authority);
+	}
 	json_t *entry = json_deep_copy(report);
+	json_object_set_new(entry, "voucher", json_string(authority));
 	json_object_set_new(entry, "contact", json_integer(clock_wall_us() / 1000000));
 	json_object_set_new(entry, "heard_ms", json_integer(clock_boot_ms()));
 	site_reports_add(n, registry, json_pack("{s:{s:o}}", "nodes", key, entry));
@@ -156,10 +196,8 @@ json_t *site_report_receive(
 	const struct node *n, const json_t *request, const char *peer_key, struct err *err)
 {
 	const json_t *registry = n->managed->registry;
-	if (registry_find(json_object_get(registry, "site"), "nodes", "key", peer_key) == NULL) {
-		err_set(err, ERR_DENIED, 0, "the client is not a node of a linked site");
+	if (site_check_sender(registry, request, peer_key, err) != ERR_OK)
 		return NULL;
-	}
 	site_reports_add_node(n, registry, peer_key, json_object_get(request, "report"));
 	return json_pack("{s:o}", "report", site_own_report(n, registry));
 }

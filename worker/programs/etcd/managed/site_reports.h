@@ -4,11 +4,15 @@
  *
  * OTHER_SITE_FILE collects what was heard, for the worker:
  *
- *   nodes           {KEY: the last report of that node, with "contact" and "heard_ms"}
+ *   nodes           {KEY: the last report of that node, with "contact" and "heard_ms"}. For a key
+ *                   that the registry lacks, "voucher" names the authority (site_trust.h)
+ *   all_report      each of that site's nodes with PostgreSQL is among them
  *   best            the one of them that describes the site
  *   other, own      the highest order of each site (common/model/site.h)
  *   contact         wall clock of the last report; heard_ms is the same in boot time
  *   old_release_ms  when a node last responded that cannot report
+ *   refused_ms      when that site last refused this node; 0 once it accepts it
+ *   stranger_ms     when this node last refused a client that claimed to be of that site
  *   answered_ms     the worker's last asked_ms whose round has ended
  *
  * "other" and "own" are also kept in the registry, as site_order. So every node knows of a
@@ -17,7 +21,7 @@
 #include "worker/programs/etcd/managed/registry.h"
 
 /* site_reports.c. The first two do no I/O. */
-/* Drops the reports of nodes that the registry lacks, and derives the other fields. */
+/* Drops the reports of nodes that are no longer accepted, and derives the other fields. */
 void site_reports_sum_up(json_t *heard, const json_t *registry);
 /* Replaces doc[key] if `order` ranks higher. */
 void site_order_raise(json_t *doc, const char *key, const json_t *order);
@@ -25,6 +29,8 @@ void site_order_raise(json_t *doc, const char *key, const json_t *order);
 json_t *site_reports_read(const struct node *n, const json_t *registry);
 /* Adds these fields to OTHER_SITE_FILE. Takes `fields`. */
 void site_reports_add(const struct node *n, const json_t *registry, json_t *fields);
+/* Sets one of the times to now, or to 0. */
+void site_reports_mark(const struct node *n, const json_t *registry, const char *field, bool now);
 void site_reports_add_node(
 	const struct node *n, const json_t *registry, const char *key, const json_t *report);
 /* OWN_SITE_FILE, or NULL. */

@@ -12,8 +12,8 @@
 #include "common/status/site_json.h"
 #include "worker/programs/etcd/managed/managed.h"
 #include "worker/programs/etcd/managed/private_files.h"
+#include "worker/programs/etcd/managed/site.h"
 #include "worker/programs/etcd/managed/site_reports.h"
-#include "worker/programs/etcd/managed/wire.h"
 
 #define ROUND_MS     5000 /* from one round to the next, and the time that a node has to respond */
 #define LOOK_MS	     200  /* between two reads of the worker's file */
@@ -57,7 +57,7 @@ static enum asked ask_node(const struct watcher *w, const json_t *node)
 		struct err err = ERR_INIT;
 		json_auto_t *request = json_pack("{s:s,s:o}", "op", "site-report", "report",
 			site_own_report(w->n, w->registry));
-		json_auto_t *response = wire_call(&client, request, &err);
+		json_auto_t *response = site_call(w->n, &client, request, &err);
 		if (response != NULL) {
 			site_reports_add_node(w->n, w->registry, client.server_key,
 				json_object_get(response, "report"));
@@ -67,8 +67,7 @@ static enum asked ask_node(const struct watcher *w, const json_t *node)
 		log_debug("could not ask the other site: %s", err.text);
 		/* 0.3.0 presents a certificate with another key. */
 		if (err.code == ERR_DENIED)
-			site_reports_add(w->n, w->registry,
-				json_pack("{s:I}", "old_release_ms", (json_int_t)clock_boot_ms()));
+			site_reports_mark(w->n, w->registry, "old_release_ms", true);
 		if (err.code == ERR_DENIED || err.code == ERR_STATE || !wait_more(&wait))
 			return ASKED_IN_VAIN;
 	}
