@@ -155,6 +155,28 @@ static void test_diverged_data_at_a_later_lsn(void **state)
 	}
 }
 
+static void test_a_start_of_the_old_data_is_not_awaited(void **state)
+{
+	(void)state;
+	for (int row = 0; row < 4; row++) {
+		struct fx *f = ordered(row % 2 == 0 ? "a" : "", "a", FX_SYSID);
+		bool old = row < 2;
+		f->set.rebuild.replaces[0][0] = '\0';
+		if (!old)
+			has_new_data(f);
+		fx_pg(f, 'd');
+		f->v.proc = PG_PROC_RUNNING;
+		f->v.state = PG_STATE_STARTING;
+		f->files.control.checkpoint_tli = old ? 1 : 3;
+		f->files.control.checkpoint_lsn = 600;
+		FX_SET(f->v.following, HA_TARGET_REMOTE);
+		f->v.task = TASK_RESTART_AFTER_FAILURE;
+		fx_run(f);
+		assert_int_equal(fx_find(f, HA_TASK_CANCEL) != NULL, old);
+		free(f);
+	}
+}
+
 /* The order stays in the configuration, and must not delete anything a second time. */
 static void test_other_data_is_kept(void **state)
 {
@@ -179,6 +201,7 @@ int main(void)
 		cmocka_unit_test(test_the_others_wait_for_the_new_leader),
 		cmocka_unit_test(test_a_new_copy_starts_before_the_keys_are_rewritten),
 		cmocka_unit_test(test_diverged_data_at_a_later_lsn),
+		cmocka_unit_test(test_a_start_of_the_old_data_is_not_awaited),
 		cmocka_unit_test(test_other_data_is_kept) };
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

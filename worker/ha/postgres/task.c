@@ -162,6 +162,8 @@ bool rule_task_running(struct step *s)
 		return plan_done(s, RULE_X4,
 			"waiting for the killed PostgreSQL processes to exit; letting the leader "
 			"key expire");
+	if (rebuild_cancels_start(s))
+		return true;
 	if (s->has_lock && lease_is_usable(s))
 		return crash_task_late(s) || start_in_standby_cluster(s) || start_outdated(s) ||
 		       sync_before_stop(s) || plan_task_continues(s);

@@ -135,11 +135,30 @@ static bool replace_old_data(struct step *s, const struct rebuild_order *o)
 		"reinit --from-remote: keeping the old data until a member leads with the new");
 }
 
+static bool order_applies(const struct step *s)
+{
+	return s->standby && s->set->rebuild.system_id[0] != '\0' && !s->paused && !s->primary &&
+	       cluster_init_valid(s->c) && !s->v->orphan_job && s->v->proc != PG_PROC_FENCING;
+}
+
+/* The start of the old data may never end, as after a rewind whose WAL the remote primary lacks. */
+bool rebuild_cancels_start(struct step *s)
+{
+	enum ha_task task = s->v->task;
+	bool start = task == TASK_RESTART_AFTER_FAILURE || task == TASK_FOLLOW_AFTER_DEMOTION ||
+		     task == TASK_CHANGE_CONNINFO || task == TASK_RESTART;
+	if (!start || !s->starting || s->v->proc != PG_PROC_RUNNING || !order_applies(s) ||
+		!s->v->files->valid || data_of(s->v, s->m) != DATA_OLD)
+		return false;
+	plan_add(s, HA_TASK_CANCEL);
+	return plan_done(
+		s, RULE_X271, "reinit --from-remote: no longer waiting for the old data to start");
+}
+
 bool rule_rebuild(struct step *s)
 {
 	const struct rebuild_order *o = &s->set->rebuild;
-	if (!s->standby || o->system_id[0] == '\0' || s->paused || s->primary ||
-		!cluster_init_valid(s->c) || s->v->orphan_job || s->v->proc == PG_PROC_FENCING)
+	if (!order_applies(s))
 		return false;
 	if (!s->v->files->valid)
 		return !s->has_lock &&

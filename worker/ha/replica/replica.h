@@ -12,6 +12,7 @@
 
 /* rebuild.c */
 bool rule_rebuild(struct step *s);
+bool rebuild_cancels_start(struct step *s);
 bool stage_rebuild_acquire(struct step *s);
 
 /* standby_cluster.c */
