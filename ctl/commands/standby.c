@@ -27,8 +27,8 @@ struct role_change {
 	struct demotion_options options;
 	json_t *other_site;	/* its report; owned, and NULL without a second site */
 	json_t *members_before; /* owned */
-	bool other_site_lost;	/* it has servers that do not respond */
-	int64_t leaderless_ms;	/* since when the cluster has no leader; 0 = it has one */
+	enum site_verdict verdict;
+	int64_t leaderless_ms; /* since when the cluster has no leader; 0 = it has one */
 };
 
 /* Role and state as a member publishes them; "" = not known. */
@@ -106,7 +106,7 @@ static void send_patch(const struct role_change *r, const struct view *v, json_t
 {
 	struct answer ans;
 	json_t *body = json_pack("{s:O}", "standby_cluster", standby);
-	if (r->other_site_lost)
+	if (r->verdict == SITE_LOST)
 		(void)json_object_set_new(body, "minimum_timeline",
 			json_integer(timeline_after_lost_site(v, r->other_site)));
 	if (json_is_integer(json_object_get(r->other_site, "next_promotion")))
@@ -276,7 +276,7 @@ static void check_other_site(struct role_change *r, const struct view *v)
 	if (r->demote)
 		other_site_check_demotion(r->c, v, r->other_site, r->options);
 	else
-		r->other_site_lost = other_site_check_promotion(r->c, v, r->other_site);
+		r->verdict = other_site_check_promotion(r->c, v, r->other_site);
 }
 
 /* A superseded site has no leader, and both commands are its ways out. */
@@ -320,7 +320,7 @@ static void change_role(struct role_change *r, const struct args *a, json_t *sta
 	printf("Current cluster topology\n");
 	members_print(&v, TABLE_PRETTY, false, false);
 	check_other_site(r, &v);
-	role_change_print_loss(r->c, &v, r->demote);
+	role_change_print_loss(r->c, &v, r->demote, r->verdict == SITE_HANDS_OVER);
 	if (!r->demote)
 		printf("If no member wins the leader race within ttl, this command fails over to "
 		       "the member with the most WAL.\n");

@@ -88,6 +88,8 @@ struct position site_server_position(const json_t *tree, struct address at, stru
 	if (r != NULL && !(PQnfields(r) > 2 && str_to_i64(PQgetvalue(r, 0, 1), &p.timeline) &&
 				 str_to_lsn(PQgetvalue(r, 0, 2), &p.lsn)))
 		p.timeline = 0;
+	if (p.timeline != 0)
+		str_copy_or_empty(p.system_id, sizeof(p.system_id), PQgetvalue(r, 0, 0));
 	PQclear(r);
 	return p;
 }
@@ -188,6 +190,19 @@ bool other_site_supersedes(const json_t *report)
 	return str_eq(promoted, "later") || str_eq(promoted, "concurrently");
 }
 
+/* An exchange of roles needs a standby site that can get all WAL of the primary site. */
+static _Noreturn void refuse_parted(const char *primary_site, const char *standby_site)
+{
+	fail("The site %s has data that is not in the history of %s, and nothing was changed. "
+	     "After a failover it is rewound by itself, but after a restore or a major upgrade it "
+	     "never catches up.\n"
+	     "To keep the data of %s, run at %s: pgregentctl reinit %s --from-remote\n"
+	     "To go back to the data of %s, run pgregentctl stop at %s, and promote-cluster at %s. "
+	     "Then run start and demote-cluster at %s.",
+		standby_site, primary_site, primary_site, standby_site, standby_site, standby_site,
+		primary_site, standby_site, primary_site);
+}
+
 /* ---- the demotion ---- */
 
 /* The demotion drops the slot, and with it the WAL that the other site still needs. */
@@ -199,6 +214,9 @@ static void check_follower(const json_t *tree, const struct view *v, const struc
 		"pg_catalog.pg_current_wal_lsn() - restart_lsn < %d",
 		s->slot, LAG_BYTES);
 	PGresult *streams = site_server_ask(tree, leader_address(v, port), "rewind", sql, NULL);
+	if (streams == NULL && site_has_parted(tree, leader_address(v, port),
+				       (struct address){ s->source_host, s->source_port }))
+		refuse_parted(v->scope, s->name);
 	if (streams == NULL && s->end.timeline != 0)
 		fail("The site %s does not stream from this one, or lags by more than %d MB, so it "
 		     "could not be promoted without loss. Wait until it has caught up.",
@@ -271,14 +289,22 @@ void other_site_check_demotion(
 	}
 	print_loss(tree, v, report, &s);
 	(void)fflush(stdout);
-	if (!o.discard_commits && !was_promoted_later(tree, v, report, &s))
-		fail("%s, so nothing was changed. To keep this site's commits, run demote-cluster "
-		     "at "
-		     "%s instead. To give them up, repeat this command with --discard-commits.",
-			str_eq(json_path_str(report, "promoted"), "earlier")
-				? "This site was promoted last"
-				: "The other site is not known to have been promoted later",
-			s.name);
+	if (o.discard_commits || was_promoted_later(tree, v, report, &s))
+		return;
+	if (s.source_host[0] == '\0' && s.refusal.len == 0)
+		fail("The site %s does not respond, and may lack this site's commits, so nothing "
+		     "was "
+		     "changed. To give them up, as at the end of a drill, repeat this command with "
+		     "--discard-commits before the sites are in contact again. To keep them, leave "
+		     "this site as it is, and demote %s when it returns.",
+			s.name, s.name);
+	fail("%s, so nothing was changed. To keep this site's commits, run demote-cluster "
+	     "at "
+	     "%s instead. To give them up, repeat this command with --discard-commits.",
+		str_eq(json_path_str(report, "promoted"), "earlier")
+			? "This site was promoted last"
+			: "The other site is not known to have been promoted later",
+		s.name);
 }
 
 /* ---- the promotion ---- */
@@ -322,7 +348,8 @@ static void print_outcome(const json_t *tree, const struct site *s)
 	str_from_lsn(s->end.lsn, lsn);
 	if (s->silent.len > 0)
 		printf("Warning: could not ask %s of the site %s. A primary that runs there causes "
-		       "split brain, and commits that only those servers have are lost.\n",
+		       "split brain, and commits that only those servers have are lost. Such a "
+		       "primary stops when the sites are in contact again, also after a drill.\n",
 			buf_str(&s->silent), s->name);
 	else
 		printf("The site %s has no primary, and this cluster has all of its WAL (%s).\n",
@@ -334,7 +361,8 @@ static void print_outcome(const json_t *tree, const struct site *s)
 		       "promotion.\n");
 }
 
-bool other_site_check_promotion(struct ctl *c, const struct view *v, const json_t *report)
+enum site_verdict other_site_check_promotion(
+	struct ctl *c, const struct view *v, const json_t *report)
 {
 	json_auto_t *tree = node_configuration(c, v->scope);
 	if (json_path(tree, "raft.site") == NULL) {
@@ -343,11 +371,17 @@ bool other_site_check_promotion(struct ctl *c, const struct view *v, const json_
 			printf("Warning: the other site is not checked, because it is not linked, "
 			       "or "
 			       "this user cannot read the node's files.\n");
-		return false;
+		return SITE_NOT_ASKED;
 	}
 	for (struct wait w = wait_begin(CATCH_UP_MS, POLL_MS);;) {
 		AUTO(buf) obstacle = BUF_INIT(2 * SITE_TEXT_BYTES);
 		AUTO(site) s = ask_site(tree);
+		char port[24];
+		if (s.primary[0] != '\0' &&
+			json_object_size(json_object_get(v->config, "standby_cluster")) > 0 &&
+			site_has_parted(tree, (struct address){ s.source_host, s.source_port },
+				leader_address(v, port)))
+			refuse_parted(s.name, v->scope);
 		if (s.primary[0] != '\0')
 			fail("The site %s has a primary at %s, and a promotion would cause split "
 			     "brain. "
@@ -364,7 +398,7 @@ bool other_site_check_promotion(struct ctl *c, const struct view *v, const json_
 				       "since then are not here, and are lost when it follows this "
 				       "site.\n",
 					s.name);
-			return s.silent.len > 0;
+			return s.silent.len > 0 ? SITE_LOST : SITE_HANDS_OVER;
 		}
 		if (!wait_more(&w))
 			fail("%s", buf_str(&obstacle));

@@ -20,7 +20,13 @@ struct demotion_options {
  * WAL of this primary, or if this site was promoted last and would lose commits unasked. */
 void other_site_check_demotion(
 	struct ctl *c, const struct view *v, const json_t *report, struct demotion_options o);
+
+enum site_verdict {
+	SITE_NOT_ASKED = 0,
+	SITE_HANDS_OVER, /* it has no primary, and no WAL that this cluster lacks */
+	SITE_LOST,	 /* it has servers that do not respond at all, which only gets a warning */
+};
 /* Ends the run if the promotion of this cluster could make a second primary, or would lose WAL that
- * the other site has. A server that does not respond at all only gets a warning, and the
- * result is then true. */
-bool other_site_check_promotion(struct ctl *c, const struct view *v, const json_t *report);
+ * the other site has. */
+enum site_verdict other_site_check_promotion(
+	struct ctl *c, const struct view *v, const json_t *report);

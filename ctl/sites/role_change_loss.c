@@ -66,7 +66,7 @@ static void print_slots(json_t *names, bool demote)
 }
 
 /* Without a leader, any member knows from /status when WAL last arrived. */
-static void print_last_received(const json_t *status, const char *leader)
+static void print_last_received(const json_t *status, const char *leader, bool has_all_wal)
 {
 	AUTO(buf) text = BUF_INIT(TEXT_BYTES);
 	const json_t *members = json_object_get(status, "members");
@@ -81,7 +81,7 @@ static void print_last_received(const json_t *status, const char *leader)
 		buf_add_shown(&text, json_path_str(site, "data_replaced"));
 		buf_adds(&text, ".\n");
 	}
-	if (received_us != 0) {
+	if (received_us != 0 && !has_all_wal) {
 		buf_adds(&text, "This cluster has received no WAL since ");
 		text_add_time(&text, received_us, false);
 		buf_adds(&text, ". It lacks any later commit of the remote primary.\n");
@@ -89,12 +89,12 @@ static void print_last_received(const json_t *status, const char *leader)
 	printf("%s", buf_str(&text));
 }
 
-void role_change_print_loss(struct ctl *c, const struct view *v, bool demote)
+void role_change_print_loss(struct ctl *c, const struct view *v, bool demote, bool has_all_wal)
 {
 	AUTO(buf) error = BUF_INIT(GATHER_ERROR_BYTES);
 	json_auto_t *status = gather_try_status(c, v->scope, &error);
 	json_auto_t *names = logical_slots(v, status, demote);
 	if (!demote)
-		print_last_received(status, v->leader);
+		print_last_received(status, v->leader, has_all_wal);
 	print_slots(names, demote);
 }

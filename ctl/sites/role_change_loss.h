@@ -3,4 +3,5 @@
 #pragma once
 #include "ctl/ctl.h"
 
-void role_change_print_loss(struct ctl *c, const struct view *v, bool demote);
+/* has_all_wal: the remote site has just confirmed that. */
+void role_change_print_loss(struct ctl *c, const struct view *v, bool demote, bool has_all_wal);

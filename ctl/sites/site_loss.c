@@ -87,6 +87,17 @@ static void measure_members(const json_t *tree, const struct view *v, const stru
 	}
 }
 
+bool site_has_parted(const json_t *tree, struct address primary, struct address standby)
+{
+	AUTO(lineage) own = { .rows = NULL };
+	AUTO(lineage) other = { .rows = NULL };
+	if (!lineage_read(tree, primary, &own) || !lineage_read(tree, standby, &other))
+		return false;
+	return !str_eq(own.end.system_id, other.end.system_id) ||
+	       history_parting(own.rows, own.count, own.end.timeline, other.rows, other.count,
+		       other.end.timeline) < other.end.lsn;
+}
+
 /* ---- since when ---- */
 
 static void take_time(const json_t *tree, const struct lineage *l, const char *sql,

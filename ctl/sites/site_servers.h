@@ -12,12 +12,16 @@ struct address {
 struct position {
 	int64_t timeline; /* 0 = not known */
 	uint64_t lsn;
+	char system_id[32];
 };
 
 /* site_loss.c: prints what the demotion of the cluster `v` discards, if it then follows the server
  * `other` of the site `name`. other.host is "" if none of that site's servers responds. */
 void site_loss_print(
 	const json_t *tree, const struct view *v, const char *name, struct address other);
+
+/* Whether that standby has data that this primary's history lacks, so that it can never follow. */
+bool site_has_parted(const json_t *tree, struct address primary, struct address standby);
 
 /* other_site.c. role: "rewind" or "replication". Both log in with the node's certificate at both
  * sites. Returns one row, or NULL with the reason in out_error, which may be NULL. */

@@ -213,6 +213,32 @@ def test_a_cut_heals_and_the_last_promotion_is_given_up(work, backups):
         wait_rows([first, second], "1,2,4,5")
 
 
+def test_a_drill_that_is_ended_in_time_leaves_the_primary_running(work):
+    with machines_on_bridge(work, 2) as (first, second):
+        link_sites([first], second)
+        started = first.sql("SELECT pg_postmaster_start_time()")
+        cut(second, True)
+        assert "also after a drill" in second.ok("pgregentctl", "promote-cluster", "--force")
+        second.sql("INSERT INTO t VALUES (3)")
+        commit([first], 2)
+        refused = second.run("pgregentctl", "demote-cluster", "--force").stderr
+        assert "at the end of a drill" in refused and "at main instead" not in refused, refused
+        second.ok("pgregentctl", "demote-cluster", "--force", "--discard-commits")
+        cut(second, False)
+        commit([first], 4)
+        wait_rows([second], "1,2,4")
+        assert first.sql("SELECT pg_postmaster_start_time()") == started
+
+        # In a planned exchange nothing is missing, however long ago the last WAL arrived.
+        first.ok("pgregentctl", "demote-cluster", "--force")
+        wait_until(lambda: "WAL last arrived at" in status(second) or '"last_received": "' in second.run("pgregentctl", "status", "-f", "json").stdout,
+                   60, lambda: status(second), every=1)
+        said = second.ok("pgregentctl", "promote-cluster", "--force")
+        assert "has all of its WAL" in said and "It lacks any later commit" not in said, said
+        commit([second], 5)
+        wait_rows([first], "1,2,4,5")
+
+
 def test_a_site_in_maintenance_mode_is_not_demoted(work):
     with machines_on_bridge(work, 2) as (first, second):
         link_sites([first], second)

@@ -8,6 +8,7 @@ from basics.servers import UPGRADE_MAJOR, begin_below
 from basics.util import give_to_pg_user, wait_until
 from features.pg_upgrade_rig import programs_of
 from namespaces.machines import create_application, insert, machines_on_bridge, wait_cluster
+from test_site_order import cut
 
 pytestmark = pytest.mark.root
 REBUILD = ("pgregentctl", "reinit", "site2", "--from-remote", "--force")
@@ -90,6 +91,35 @@ def test_after_a_restore_and_its_undo(work):
         assert rows(first) == ["1", "2", "5", "6"]
 
 
+def test_the_way_back_from_a_restore_to_the_data_of_the_standby_site(work):
+    os.mkdir(work + "/repository")
+    give_to_pg_user(work + "/repository")
+    with machines_on_bridge(work, 3) as (first, second, third):
+        two_sites(first, [second], "--backup", work + "/repository")
+        wait_until(lambda: "Recoverable from" in first.run("pgregentctl", "backup", "list").stdout, 180, "the first backup", every=1)
+        lsn = first.sql("SELECT pg_current_wal_insert_lsn()")
+        commit(first, 2, [second])
+        first.sql("SELECT pg_switch_wal()")
+        first.ok("pgregentctl", "restore", "--to", lsn, "--force")
+        commit(first, 3, [])
+        wait_status(second, "condition=remote_data_replaced")
+        for m, command in ((first, "demote-cluster"), (second, "promote-cluster")):
+            refused = m.run("pgregentctl", command, "--force")
+            assert refused.returncode == 1 and "To go back to the data of site2, run pgregentctl stop at main" in refused.stderr, refused
+
+        first.ok("pgregentctl", "stop", "main", "--force")
+        second.ok("pgregentctl", "promote-cluster", "--force")
+        assert "was promoted later" in first.run("pgregentctl", "start", "main").stderr
+        first.ok("pgregentctl", "demote-cluster", "--force")
+        commit(second, 4, [first])
+        assert rows(first) == ["1", "2", "4"]
+
+        # A cluster that is made from the first site's backups does not know the second site.
+        first.power_off()
+        said = third.ok("pgregent", "init", "--from-backup", work + "/repository", "--no-start")
+        assert "the original is linked to the site site2, and this cluster is not" in said, said
+
+
 def test_after_a_major_upgrade(work):
     begin_below(UPGRADE_MAJOR)
     new_bin = programs_of(UPGRADE_MAJOR)
@@ -168,3 +198,23 @@ def test_a_site_is_lost_before_its_major_upgrade_is_finished(work):
         first.ok("pgregentctl", "reinit", "main", "--from-remote", "--force")
         commit(second, 4, [first])
         assert rows(first) == ["1", "3", "4"]
+
+
+def test_a_superseded_site_goes_back_to_the_old_version(work):
+    begin_below(UPGRADE_MAJOR)
+    new_bin = programs_of(UPGRADE_MAJOR)
+    with machines_on_bridge(work, 3) as (first, kept, second):
+        token = first.init_cluster()
+        create_application(wait_cluster([first]))
+        first.ok("pgregentctl", "edit-config", "--force", "-s", "ttl=30", "-s", "retry_timeout=10")
+        kept.join(token)
+        second.init_cluster("--standby-of", token)
+        commit(first, 1, [kept, second])
+        first.ok("pgregentctl", "pg-upgrade", "--to", UPGRADE_MAJOR, "--bin-dir", new_bin, "--keep", kept.name, "--force")
+        cut(second, True)
+        second.ok("pgregentctl", "promote-cluster", "--force")
+        cut(second, False)
+        wait_status(first, "condition=site_superseded")
+        assert "after `pgregentctl demote-cluster`" in first.ok("pgregentctl", "pg-upgrade", "--back", "--force")
+        first.ok("pgregentctl", "demote-cluster", "--force")
+        commit(second, 2, [first, kept])
