@@ -231,7 +231,8 @@ def test_a_drill_that_is_ended_in_time_leaves_the_primary_running(work):
 
         # In a planned exchange nothing is missing, however long ago the last WAL arrived.
         first.ok("pgregentctl", "demote-cluster", "--force")
-        wait_until(lambda: "WAL last arrived at" in status(second) or '"last_received": "' in second.run("pgregentctl", "status", "-f", "json").stdout,
+        wait_until(lambda: "WAL last arrived at" in status(second)
+                   or '"last_received": "' in second.run("pgregentctl", "status", "-f", "json").stdout,
                    60, lambda: status(second), every=1)
         said = second.ok("pgregentctl", "promote-cluster", "--force")
         assert "has all of its WAL" in said and "It lacks any later commit" not in said, said
