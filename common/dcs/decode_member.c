@@ -73,6 +73,7 @@ static void decode_member_checks(struct member *m, const json_t *v)
 		       : str_eq(offer, "fails") ? VIP_OFFER_FAILS
 						: VIP_OFFER_UNKNOWN;
 	m->collation_differs = json_is_true(json_object_get(v, "collation_differs"));
+	m->checksum_failures = json_is_true(json_object_get(v, "checksum_failures"));
 	m->stray =
 		(struct stray_timeline){ .timeline = json_path_int(v, "promoted_by_hand.timeline"),
 			.parent = json_path_int(v, "promoted_by_hand.parent"),

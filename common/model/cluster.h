@@ -64,6 +64,7 @@ struct member {
 	enum vip_offer vip_offer;
 	struct stray_timeline stray;
 	bool collation_differs;	       /* it sorts text differently from the leader (X240) */
+	bool checksum_failures;	       /* its PostgreSQL has found damaged pages (X310) */
 	char cannot_reach[LIMIT_NAME]; /* the leader whose address takes no connection from it */
 	bool slots_reported;	       /* logical_slots or slot_copies is there */
 	struct slot_report *slots;     /* their entries, sorted by name; owned by the cluster */

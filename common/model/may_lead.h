@@ -44,6 +44,9 @@ enum lead_obstacle {
 /* Returns a set of enum lead_obstacle; 0 = the member may lead. */
 unsigned lead_obstacles(
 	const struct cluster *c, const struct settings *set, const struct candidate *m);
+/* Whether a switchover to this member is refused, because it has checksum failures, and the leader
+ * or a member that could be elected has none (X310). */
+bool lead_yields_to_sound_member(const struct cluster *c, const char *name);
 struct ha_peer;
 /* Builds a candidate from a member's response to a poll, and from its member key. */
 struct candidate candidate_of_peer(const struct cluster *c, const struct ha_peer *p);

@@ -30,6 +30,7 @@ struct service_facts {
 	bool reaches_a_member;
 	/* The virtual IP follows the leader, and this member could not serve it. */
 	bool lacks_vip;
+	bool checksum_failures; /* PostgreSQL has found damaged pages in this data (X310) */
 };
 
 /* The field service_checks of a member key. It is absent while no member has a failure to report,

@@ -92,6 +92,17 @@ static bool names_field(const char *template, const char *field)
 	return false;
 }
 
+bool entry_is_ignored(enum entry_id id, const json_t *dynamic)
+{
+	const json_t *names = json_object_get(dynamic, "ignore_conditions");
+	for (size_t i = 0; (entry_of(id)->flags & IGNORABLE) != 0 && i < json_array_size(names);
+		i++) {
+		if (entry_named(json_string_value(json_array_get(names, i))) == id)
+			return true;
+	}
+	return false;
+}
+
 bool entry_has_field(const struct entry *e, const char *field)
 {
 	return names_field(e->message, field) || names_field(e->hint, field);

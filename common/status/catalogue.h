@@ -90,6 +90,8 @@ enum entry_id entry_named(const char *name);
 const struct entry_check *entry_check_of(enum entry_id id); /* NULL: doctor has no check for it */
 const char *entry_level_word(enum entry_level level);
 enum entry_level entry_level_of_word(const char *word); /* an unknown word is LEVEL_WARNING */
+/* Whether the entry is IGNORABLE, and ignore_conditions of that dynamic configuration names it. */
+bool entry_is_ignored(enum entry_id id, const json_t *dynamic);
 bool entry_has_field(const struct entry *e, const char *field);
 
 /* The fields that the entry uses, as a new JSON object. NULL: no memory. */

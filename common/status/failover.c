@@ -19,9 +19,20 @@ static bool is_candidate(const struct assessment *a, const json_t *member)
 	return member != a->leader && json_is_null(json_object_get(member, "failover_obstacle"));
 }
 
+/* A member with checksum failures waits for a sound one that needs none of its WAL (X310). */
+static bool yields_to(const json_t *a, const json_t *b)
+{
+	return condition_with(a, 0, CONDITION_CHECKSUM_FAILURES) != NULL &&
+	       condition_with(b, 0, CONDITION_CHECKSUM_FAILURES) == NULL &&
+	       (json_path_int(a, "lag_bytes") >= json_path_int(b, "lag_bytes") ||
+		       (is_synchronous(b) && !is_synchronous(a)));
+}
+
 /* The leader race is won by the highest LSN, and among equals by the highest priority. */
 static bool wins_against(const json_t *a, const json_t *b)
 {
+	if (yields_to(a, b) || yields_to(b, a))
+		return yields_to(b, a);
 	if (json_path_int(a, "lag_bytes") != json_path_int(b, "lag_bytes"))
 		return json_path_int(a, "lag_bytes") < json_path_int(b, "lag_bytes");
 	return json_path_int(a, "failover_priority") > json_path_int(b, "failover_priority");

@@ -96,7 +96,8 @@ static void read_status(const json_t *entry, struct rolling_member *m)
 	m->installed = m->reports ? (int32_t)json_path_int(entry, "installed_server_version") : 0;
 	SET_TEXT(m->start_obstacle, member_str(status_start_obstacle(entry), "message"));
 	read_tags(json_object_get(entry, "tags"), m);
-	m->nofailover |= condition_named(entry, "collation_differs") != NULL;
+	m->nofailover |= condition_named(entry, "collation_differs") != NULL ||
+			 condition_named(entry, "checksum_failures") != NULL;
 }
 
 static void read_own(

@@ -80,6 +80,7 @@ by hand: the last server restarts into a bad setting (X242) | worker/ha/requests
 leave: a leaving standby stays synchronous (X230) | worker/ha/sync/sync_state.c | !must_leave_sync(s, m) | true
 leave: a leaving member races like any other (X231) | worker/ha/election/race.c | s->m->race.leaving_ms + s->set->ttl_ms | s->m->race.leaving_ms | worker/ha/eligibility/peers.c | if (cluster_is_leaving(s->c, p->name)) | if (false)
 leave: a leaving leader stays (X232) | worker/ha/leader/leader.c | switchover_if_leaving(s); | (void)s;
+service: a member with checksum failures does not yield (X310) | worker/ha/election/damaged.c | s->m->race.unfit_ms + DAMAGED_DELAY_MS | s->m->race.unfit_ms
 service: a standby that fails its checks is not delayed (X204) | worker/ha/election/race.c | s->m->race.unfit_ms + UNFIT_DELAY_MS | s->m->race.unfit_ms
 service: a leader that nobody reaches empties /sync (X197) | worker/ha/sync/sync.c | if (unfit_holds_sync( | if (false && unfit_holds_sync(
 hang: nobody gives way (X90) | worker/ha/outage/hung_primary.c | return v->hung && s->primary | return false && s->primary

@@ -9,6 +9,7 @@
 #include "common/core/utf8.h"
 #include "common/ext/json.h"
 #include "worker/explain/explain.h"
+#include "worker/server/health/checksums.h"
 
 #define XID_AGE_WARNING	  1600000000 /* where VACUUM enters its failsafe mode */
 #define XID_AGE_LIMIT	  2144483647 /* from version 14 on */
@@ -132,6 +133,8 @@ const char activity_query[] =
 	"'checksums', (SELECT (SELECT json_build_object('database', datname,"
 	" 'count', checksum_failures) FROM pg_stat_database WHERE checksum_failures > 0"
 	" ORDER BY checksum_failures DESC LIMIT 1) FROM (SELECT 0 AS checksum_failures) absent),"
+	"'statistics_reset', (SELECT date_part('epoch', stats_reset)::text FROM pg_stat_database"
+	" WHERE datname = current_database()),"
 	"'connection_limits', (SELECT json_object_agg(owner, n) FROM (SELECT 'role ' || rolname AS "
 	"owner,"
 	" rolconnlimit AS n FROM pg_roles WHERE rolconnlimit >= 0 AND NOT rolsuper UNION ALL"
@@ -303,6 +306,23 @@ static void compare_passwords(struct vitals *v, const json_t *before, json_t *no
 	}
 }
 
+/* The counter of failures also returns to 0 in a crash, so only a call of pg_stat_reset() in the
+ * agent's database ends the record. Before version 15, the first time there is not such a call. */
+static void record_checksums(struct explain *ex, const json_t *before, const json_t *now)
+{
+	const char *was = json_path_str(before, "statistics_reset");
+	const char *is = json_path_str(now, "statistics_reset");
+	if (ex->vitals.generation != ex->server->host.pg.generation)
+		return;
+	if (json_path_int(now, "checksums.count") > 0)
+		checksums_record(ex->server, json_path_or_empty(now, "checksums.database"),
+			json_path_int(now, "checksums.count"));
+	else if (is != NULL && !str_eq(was, is) &&
+		 number(before, "checkpointer") == number(now, "checkpointer") &&
+		 (was != NULL || ex->server->probe.facts.server_version >= 150000))
+		checksums_record(ex->server, "", 0);
+}
+
 /* The postmaster replaces all of its children after any of them has crashed. */
 void activity_take(struct explain *ex, json_t *sample)
 {
@@ -312,6 +332,7 @@ void activity_take(struct explain *ex, json_t *sample)
 		v, json_object_get(v->activity, "passwords"), json_object_get(sample, "passwords"));
 	compare_inserts(
 		v, json_object_get(v->activity, "inserts"), json_object_get(sample, "inserts"));
+	record_checksums(ex, v->activity, sample);
 	json_decref(v->activity);
 	v->activity = sample;
 	v->activity_ms = v->asked_ms;
@@ -363,7 +384,6 @@ void detect_activity(struct explain *ex)
 	const struct vitals *v = &ex->vitals;
 	if (v->crashes > 1 && clock_boot_ms() - v->crashed_ms < CRASHES_MS)
 		condition_holds(&ex->conditions, CONDITION_BACKENDS_CRASH, .count = v->crashes);
-	hold_if_found(ex, "checksums", CONDITION_CHECKSUM_FAILURES);
 	hold_if_found(ex, "idle", CONDITION_IDLE_TRANSACTION);
 	hold_if_found(ex, "long", CONDITION_LONG_TRANSACTION);
 	if (ex->server->probe.facts.in_recovery)

@@ -40,17 +40,6 @@ void conditions_begin(struct conditions *cs, int64_t now_ms)
 	cs->changed = false;
 }
 
-static bool is_ignored(const struct conditions *cs, enum entry_id id)
-{
-	const json_t *names = json_object_get(cs->g->dynamic, "ignore_conditions");
-	for (size_t i = 0; (entry_of(id)->flags & IGNORABLE) != 0 && i < json_array_size(names);
-		i++) {
-		if (entry_named(json_string_value(json_array_get(names, i))) == id)
-			return true;
-	}
-	return false;
-}
-
 /* Hundreds of slots can have the same condition, and building its fields takes long. */
 static bool is_full_of_other_slots(const struct conditions *cs, enum entry_id id, const char *slot)
 {
@@ -64,7 +53,7 @@ static bool is_full_of_other_slots(const struct conditions *cs, enum entry_id id
 
 void conditions_hold(struct conditions *cs, enum entry_id id, const struct fields *values)
 {
-	if (is_ignored(cs, id) || is_full_of_other_slots(cs, id, values->slot))
+	if (entry_is_ignored(id, cs->g->dynamic) || is_full_of_other_slots(cs, id, values->slot))
 		return;
 	json_auto_t *fields = journal_fields(cs->g, id, values);
 	struct condition *c = fields != NULL ? row_for(cs, id, fields) : NULL;

@@ -143,6 +143,10 @@ void detect_service(struct explain *ex)
 	if (dc->database[0] != '\0')
 		condition_holds(&ex->conditions, CONDITION_DATABASE_LACKS_SOFTWARE,
 			.database = dc->database, .reason = dc->reason);
+	if (ex->server->checksums.count > 0)
+		condition_holds(&ex->conditions, CONDITION_CHECKSUM_FAILURES,
+			.database = ex->server->checksums.database,
+			.count = ex->server->checksums.count, .setting = ex->server->pg.database);
 	if (dc->tls_fault[0] != '\0')
 		condition_holds(
 			&ex->conditions, CONDITION_TLS_FILE_UNUSABLE, .reason = dc->tls_fault);

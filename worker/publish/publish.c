@@ -25,6 +25,7 @@
 #include "worker/ha/cluster_ops/pg_upgrade.h"
 #include "worker/ha/cluster_ops/restore.h"
 #include "worker/server/backup/verification.h"
+#include "worker/server/health/checksums.h"
 #include "worker/server/health/collation.h"
 #include "worker/server/health/disk_watch.h"
 #include "worker/server/health/hang.h"
@@ -473,6 +474,8 @@ static void add_candidacy(const struct publish *pb, json_t *o)
 			     collation == COLLATION_FITS));
 	if (collation == COLLATION_DIFFERS)
 		json_object_set_new(o, "collation_differs", json_true());
+	if (checksums_have_failed(pb->server))
+		json_object_set_new(o, "checksum_failures", json_true());
 	const struct stray_timeline *stray = &pb->g->mem->stray.seen;
 	if (stray->lsn != 0)
 		json_object_set_new(o, "promoted_by_hand",

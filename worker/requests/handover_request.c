@@ -238,6 +238,11 @@ static unsigned obstacles_of(const struct waiter *x, const struct ha_peer *p)
 	       (LEAD_UNABLE | (x->kind == API_SWITCHOVER ? LEAD_COLLATION : 0));
 }
 
+static bool yields(const struct waiter *x, const struct ha_peer *p)
+{
+	return x->kind == API_SWITCHOVER && lead_yields_to_sound_member(x->rq->store->c, p->name);
+}
+
 /* Nobody can: each one with its reason, in the log and in the answer. Where tags alone are in the
  * way the answer is the one line that scripts compare: the tags are what somebody wanted. */
 static void refuse_handover(struct requests *rq, struct waiter *x)
@@ -259,6 +264,9 @@ static void refuse_handover(struct requests *rq, struct waiter *x)
 			snprintf(why, sizeof(why),
 				"sorts text differently from the leader; see the condition "
 				"collation_differs");
+		else if (yields(x, p))
+			snprintf(why, sizeof(why),
+				"has damaged pages; see the condition checksum_failures");
 		else
 			snprintf(why, sizeof(why), "needs a watchdog and has none that works");
 		by_tags = by_tags && p->answered && p->nofailover;
@@ -280,7 +288,8 @@ static void on_candidates(void *arg)
 	if (x->id == 0)
 		return;
 	for (unsigned i = 0; i < rq->peers->aside.count; i++) {
-		if (obstacles_of(x, &rq->peers->aside.peers[i]) == 0) {
+		const struct ha_peer *p = &rq->peers->aside.peers[i];
+		if (obstacles_of(x, p) == 0 && !yields(x, p)) {
 			write_key(x);
 			return;
 		}

@@ -12,6 +12,7 @@
 #include "worker/postgres/operations/lifecycle/control.h"
 #include "worker/postgres/process_state.h"
 #include "worker/server/cluster_ops/pg_upgrade.h"
+#include "worker/server/health/checksums.h"
 #include "worker/server/health/disk_watch.h"
 #include "worker/server/errand.h"
 #include "worker/server/health/hang.h"
@@ -429,6 +430,7 @@ void observe_ask(struct server *srv)
 	 * that a stalled disk does not block decisions. */
 	wake_due(srv->g, asked && !srv->hang.pulse.hung, !has_postmaster(srv) || !srv->files.valid);
 	disk_watch_ask(srv); /* before ask_files(), so that the free space is known first */
+	checksums_follow(srv);
 	/* Check the data directory in every HA cycle, because PostgreSQL keeps responding after the
 	 * directory has disappeared (A12). */
 	ask_files(srv);

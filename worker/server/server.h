@@ -122,6 +122,14 @@ struct server {
 	} disk;
 	struct slot_retention *retention; /* slot_retention.c */
 
+	/* checksums.c */
+	struct checksums {
+		int64_t count;		   /* 0 = there is no record */
+		char database[LIMIT_NAME]; /* "" = the shared catalogs */
+		uint64_t generation;	   /* of the postmaster for which the record was read */
+		bool known, reads, unsaved;
+	} checksums;
+
 	/* opening.c */
 	struct opening {
 		uint64_t generation; /* identifies the postmaster whose startup is watched */

@@ -133,6 +133,10 @@ enum files_op {
 	FILES_WRITE_TEST_BEGIN,
 	/* Answer: struct files_write_test. It does not wait for the end of the test. */
 	FILES_WRITE_TEST_RESULT,
+	/* Answer: the text of worker/programs/files/checksum_record.h; nothing = there is none. */
+	FILES_CHECKSUM_RECORD,
+	/* text; "" removes that record. So does FILES_MARK when the data is replaced. */
+	FILES_SET_CHECKSUM_RECORD,
 	FILES_OP_COUNT,
 };
 

@@ -1,11 +1,12 @@
 """Conditions name the cause that the server has reported, or that its settings and statistics show."""
 import contextlib
 import os
+import re
 
 import psycopg2.extras
 import pytest
 
-from members.incidents import BOUND, connect, disconnect, frozen, pid_of, start
+from members.incidents import BOUND, Operator, connect, disconnect, frozen, pid_of, power_off, reconfigure, start
 from basics.util import wait_until
 
 
@@ -31,6 +32,47 @@ def test_a_timeout_without_a_unit_and_a_damaged_page(make):
     op.gone("timeout_too_short")
     n0.sql("ALTER ROLE app SET statement_timeout = 30")
     op.finds("timeout_too_short", n0, "only 30 ms for role app", "ALTER ROLE")
+
+
+def damage_a_page(m):
+    """Overwrites a part of the table t on a standby, and reads it there."""
+    ((path,),) = wait_until(lambda: m.try_sql("SELECT pg_relation_filepath('t')"), BOUND, "the table")
+    m.sql("CHECKPOINT")
+    assert m.post_when_free("/restart")[0] == 200
+    with open("%s/data/%s" % (m.dir, path), "r+b") as f:
+        f.seek(8000)
+        f.write(b"damage")
+    with pytest.raises(psycopg2.errors.DataCorrupted):
+        m.sql("SELECT * FROM t")
+
+
+@pytest.mark.parametrize("mode", [False, "quorum"])
+def test_a_member_with_checksum_failures_yields_until_its_next_base_backup(make, mode):
+    c, op = start(make, 3, synchronous_mode=mode)
+    n0, n1, n2 = c.members
+    reconfigure(n1, "tags: {}", "tags: {failover_priority: 5}")
+    n0.sql("CREATE TABLE t AS SELECT generate_series(1, 100) n")
+    n0.sql("CHECKPOINT")
+    damage_a_page(n1)
+    op.finds("checksum_failures", n1, "wrong checksum in database postgres", "reinit")
+    op.reads("the sound standby", r"^Failover: +yes, n2 would take over")
+    r = op.run("switchover", "--candidate", "n1", "--force")
+    assert re.search(b"checksum_failures|sync_standby", r.stdout + r.stderr) and c.leader() is n0, (r.stdout, r.stderr)
+
+    power_off(n1)
+    n1.start()
+    c.wait_followed(n0, BOUND)
+    assert n1.sql("SELECT sum(checksum_failures) FROM pg_stat_database") == [(0,)]
+    op.finds("checksum_failures", n1, "wrong checksum in database postgres", "a restart does not")
+    op.reads("the sound standby", r"^Failover: +yes, n2 would take over")
+    power_off(n0)
+    wait_until(lambda: c.store.get("leader"), BOUND, "a new leader")
+    assert c.leader() is n2
+
+    op = Operator(c, n2)
+    op.finds("checksum_failures", n1, "wrong checksum", "reinit").run("pgregentctl reinit it n1")
+    wait_until(lambda: n1.try_sql("SELECT count(*) FROM t") == [(100,)], BOUND, "the new copy")
+    op.gone("checksum_failures")
 
 
 def test_files_of_pg_wal_that_were_removed_by_hand(make):

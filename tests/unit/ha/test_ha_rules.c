@@ -178,6 +178,32 @@ static void sorts_unchecked(struct fx *f)
 	peers_level(f);
 	f->v.service.collation = COLLATION_IN_DOUBT;
 }
+static void damaged(struct fx *f)
+{
+	peers_level(f);
+	f->v.service.checksum_failures = true;
+}
+static void damaged_like_the_peer(struct fx *f)
+{
+	damaged(f);
+	f->members[1].checksum_failures = true;
+}
+static void damaged_and_ahead(struct fx *f)
+{
+	damaged(f);
+	f->peers[0].position = 999;
+}
+static void damaged_has_waited(struct fx *f)
+{
+	damaged(f);
+	f->m.race.unfit_ms = f->v.now_ms - 10000;
+}
+static void damaged_peer_has_priority(struct fx *f)
+{
+	peers_level(f);
+	f->peers[0].failover_priority = 5;
+	f->members[1].checksum_failures = true;
+}
 static void lacks_vip_alone(struct fx *f)
 {
 	peers_level(f);
@@ -1451,6 +1477,16 @@ static const struct row rows[] = {
 		HA_ACQUIRE, 0, VERDICT_HOLD, "promoted self" },
 	{ "X204 collations unchecked", "", LOCK_NONE, 'R', sorts_unchecked, "X204", QUIET,
 		VERDICT_NONE, "may sort text differently" },
+	{ "X310 a sound standby has as much WAL", "", LOCK_NONE, 'R', damaged, "X310", QUIET,
+		VERDICT_NONE, "has checksum failures" },
+	{ "X310 it has checksum failures too", "", LOCK_NONE, 'R', damaged_like_the_peer, "G5",
+		HA_ACQUIRE, 0, VERDICT_HOLD, "promoted self" },
+	{ "X310 it has less WAL", "", LOCK_NONE, 'R', damaged_and_ahead, "G5", HA_ACQUIRE, 0,
+		VERDICT_HOLD, "promoted self" },
+	{ "X310 it has not taken the key", "", LOCK_NONE, 'R', damaged_has_waited, "G5", HA_ACQUIRE,
+		0, VERDICT_HOLD, "promoted self" },
+	{ "X310 the priority of such a peer", "", LOCK_NONE, 'R', damaged_peer_has_priority, "G5",
+		HA_ACQUIRE, 0, VERDICT_HOLD, "promoted self" },
 	{ "X276 another standby offers the virtual IP", "", LOCK_NONE, 'R', lacks_vip, "X276",
 		QUIET, VERDICT_NONE, "cannot serve the virtual IP" },
 	{ "X276 no standby offers it", "", LOCK_NONE, 'R', lacks_vip_alone, "G5", HA_ACQUIRE, 0,

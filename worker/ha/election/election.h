@@ -15,6 +15,9 @@
 #pragma once
 #include "worker/ha/base/base.h"
 
+/* damaged.c */
+bool sound_standby_awaited(struct step *s);
+
 /* race.c */
 void race_remember(struct step *s);
 bool race_answer(struct step *s, bool yes);

@@ -292,6 +292,8 @@ bool race_answer(struct step *s, bool yes)
 		return true;
 	if (staying_member_awaited(s))
 		return true;
+	if (sound_standby_awaited(s))
+		return true;
 	if (fit_standby_awaited(s))
 		return true;
 	if (site_awaited(s))

@@ -244,6 +244,8 @@ static bool better(const struct candidate *a, const struct candidate *b)
 {
 	if (member_is_never_elected(a->member) != member_is_never_elected(b->member))
 		return member_is_never_elected(b->member);
+	if (a->member->checksum_failures != b->member->checksum_failures)
+		return b->member->checksum_failures; /* X310 */
 	if (a->member->tags.sync_priority != b->member->tags.sync_priority)
 		return a->member->tags.sync_priority > b->member->tags.sync_priority;
 	/* Alphabetical order gives sync > quorum > potential > async. */
@@ -413,7 +415,10 @@ static void take(
 		if (limit > 0 && max_lsn > c->lsn && max_lsn - c->lsn > (uint64_t)limit)
 			continue;
 		bool priority = s->sync == SYNC_PRIORITY;
-		if ((priority || member_is_never_elected(c->member)) && taken >= st->max_n)
+		/* In a quorum it could be the only standby with a commit, and then must lead. */
+		bool yields = c->member->checksum_failures && !list[0].member->checksum_failures;
+		if ((priority || yields || member_is_never_elected(c->member)) &&
+			taken >= st->max_n)
 			continue;
 		int bit = name_bit(st, c->member->name);
 		INVARIANT(bit >= 0);

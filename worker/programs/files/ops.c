@@ -13,6 +13,7 @@
 #include "common/core/ipc/ipc.h"
 #include "common/core/log.h"
 #include "common/core/str.h"
+#include "worker/programs/files/checksum_record.h"
 #include "worker/programs/files/unfinished_mark.h"
 #include "worker/programs/files/disk_space.h"
 #include "worker/programs/files/external_dirs.h"
@@ -410,7 +411,16 @@ static enum err_code op_mark(
 		return rc;
 	if (rc != ERR_OK)
 		log_warning("%s", err->text);
-	return mark_set(&o->fs, a->req->arg, err);
+	rc = mark_set(&o->fs, a->req->arg, err);
+	bool replaces = a->req->arg == PG_MARK_REPLACING || a->req->arg == PG_MARK_COPYING;
+	return rc == ERR_OK && replaces ? checksum_record_write(&o->fs, "", err) : rc;
+}
+
+static enum err_code op_checksum_record(
+	struct ops *o, const struct args *a, struct ops_answer *out, struct err *err)
+{
+	return a->req->op == FILES_CHECKSUM_RECORD ? checksum_record_read(&o->fs, &out->data, err)
+						   : checksum_record_write(&o->fs, a->str[0], err);
 }
 
 static enum err_code op_socket_locks(
@@ -500,6 +510,9 @@ static const struct op {
 	[FILES_ARCHIVE_LIST] = { "list archive status", op_archive_list, 0, REST_NONE },
 	[FILES_ARCHIVE_DONE] = { "mark archived", op_archive_done, 1, REST_NONE },
 	[FILES_MARK] = { "mark data directory", op_mark, 0, REST_NONE },
+	[FILES_CHECKSUM_RECORD] = { "read checksum failures", op_checksum_record, 0, REST_NONE },
+	[FILES_SET_CHECKSUM_RECORD] = { "record checksum failures", op_checksum_record, 1,
+		REST_NONE },
 	[FILES_CLEAR_SOCKET_LOCKS] = { "clear socket lock files", op_socket_locks, 0,
 		REST_STRINGS },
 	[FILES_CLEAR_LEFTOVERS] = { "remove base backup leftovers", op_slow, 0, REST_STRINGS },
