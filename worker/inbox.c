@@ -287,6 +287,7 @@ static void open_publish(struct worker *w)
 		.verdict = &w->explain.verdict.summary,
 		.vip_offer = &w->vip.lease.offer,
 		.has_commit_module = &w->explain.vitals.has_commit_module,
+		.would_start = &w->explain.start_check.passed,
 		.etcd_nodes = &w->etcd_nodes,
 		.fast_failover = &w->fast_failover,
 		.view = &w->view };

@@ -15,6 +15,7 @@
 #include "common/core/log.h"
 #include "common/core/signals.h"
 #include "common/core/str.h"
+#include "worker/oneshot/check_start.h"
 #include "worker/oneshot/deliver.h"
 #include "worker/oneshot/oneshot.h"
 #include "worker/server/backup/archive_check.h"
@@ -265,6 +266,8 @@ int main(int argc, char **argv)
 	struct options options;
 	if (argc == 2 && str_eq(argv[1], DELIVER_OPTION))
 		return (int)oneshot_deliver();
+	if (argc == 2 && str_eq(argv[1], CHECK_START_OPTION))
+		return oneshot_check_start();
 	if (options_parse(&options, argc, argv, &err) != ERR_OK) {
 		fprintf(stderr, "%.*s\npgregent: error: %s; see pgregent --help\n",
 			(int)(strstr(options_usage, "\n\n") - options_usage), options_usage,

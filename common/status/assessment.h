@@ -1,6 +1,6 @@
 /* What the parts of status_assess() share. Each verdict is made once, and the later ones read it:
  *
- * 1. health.c lists the conditions that hold, and decides Writes.
+ * 1. health.c lists the conditions that hold, with those of streaming.c, and decides Writes.
  * 2. obstacles.c decides for each member whether it is eligible.
  * 3. failover.c decides Failover, what it could lose, and how many nodes may be lost.
  * 4. reboot.c decides Reboot.
@@ -39,9 +39,15 @@ const json_t *condition_with(const json_t *member, unsigned flags, enum entry_id
 /* Why a member's own report has no recent result of a check, for example because the agent's
  * password is wrong. NULL also for a member that runs no checks. */
 const char *failure_to_check(const json_t *member);
+/* Why commits on the leader wait for a standby; NULL = nothing shows that they do. */
+const char *wait_of_commits(const json_t *leader);
 /* Takes ok: true, false, or null for not known. */
 json_t *assessment_answer(json_t *ok, const struct buf *text);
 void assessment_add_name(struct buf *text, const json_t *member);
+
+/* streaming.c: gives the condition member_not_streaming to each replica that does not stream and
+ * has no warning of its own. Returns a new array with those of the nodes that have no member. */
+json_t *streaming_assess(const struct assessment *a);
 
 /* obstacles.c: sets failover_obstacle of each member. */
 void obstacles_assess(const struct assessment *a);

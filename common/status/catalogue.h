@@ -33,7 +33,7 @@ enum entry_flag {
 	BLOCKS_WRITES = 1u << 1, /* the cluster accepts no commits while it holds */
 	RULE_LOGS = 1u << 2, /* the code that finds it has logged it, so only the hint is added */
 	PER_SLOT = 1u << 3,  /* a member can have one for each replication slot */
-	BY_CLIENT = 1u << 4, /* found by pgregentctl, not by a member */
+	BY_CLIENT = 1u << 4, /* found by the reader of the status, not by the member itself */
 	LIMITS_WRITES = 1u << 5, /* some clients cannot write while it holds */
 	IGNORABLE = 1u << 6,	 /* it may be intended, so ignore_conditions can name it */
 	/* That field can hold the value of a setting without quotes; see withhold.h. */
@@ -50,6 +50,7 @@ enum entry_flag {
 	ONLY_DOCTOR = 1u << 14, /* a finding: no member watches for it */
 	/* Planned work for status and the metrics, but a setup must not pass doctor with it. */
 	DOCTOR_WARNS = 1u << 15,
+	BLOCKS_REBOOT = 1u << 16, /* like BLOCKS_START, but a restart of PostgreSQL may be safe */
 };
 
 struct entry {

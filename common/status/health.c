@@ -65,8 +65,10 @@ static bool is_outdated(const json_t *condition, const json_t *member, const jso
 	       (is_live(leader) && is_true(leader, "accepts_writes"));
 }
 
-static json_t *all_conditions(const json_t *members, const json_t *leader)
+static json_t *all_conditions(const struct assessment *a)
 {
+	const json_t *members = a->members, *leader = a->leader;
+	json_auto_t *of_nodes = streaming_assess(a);
 	json_t *list = json_array();
 	for (int level = LEVEL_CRITICAL; level >= LEVEL_INFO; level--) {
 		for (size_t i = 0; i < json_array_size(members); i++) {
@@ -78,6 +80,8 @@ static json_t *all_conditions(const json_t *members, const json_t *leader)
 					add_condition(list, c);
 			}
 		}
+		if (level == LEVEL_WARNING)
+			json_array_extend(list, of_nodes);
 	}
 	return list;
 }
@@ -172,16 +176,27 @@ static const char *failure_through_vip(const json_t *members)
 	return why;
 }
 
+const char *wait_of_commits(const json_t *leader)
+{
+	if (json_path_int(leader, "missing_standbys") > 0)
+		return "too few synchronous standbys are streaming";
+	if (json_path_int(leader, "waiting_commits") > 0 ||
+		(condition_with(leader, 0, CONDITION_WAL_UNCONFIRMED) != NULL &&
+			condition_with(leader, 0, CONDITION_COMMITS_NOT_SYNCHRONOUS) == NULL))
+		return "the synchronous standbys do not confirm them";
+	return NULL;
+}
+
 /* The leader is a running primary, and nothing stops all writes. */
 static json_t *assess_primary(const json_t *members, const json_t *leader, const json_t *conditions)
 {
 	AUTO(buf) text = BUF_INIT(2 * ENTRY_TEXT_BYTES);
 	const json_t *limit = limit_of_writes(conditions);
 	const char *unchecked = failure_to_check(leader);
-	bool commits_wait = json_path_int(leader, "missing_standbys") > 0;
+	const char *wait = wait_of_commits(leader);
 	const json_t *closed = member_with_closed_pooler(members);
 	const char *vip_failure = failure_through_vip(members);
-	bool unknown = unchecked != NULL || commits_wait || closed != NULL || vip_failure != NULL;
+	bool unknown = unchecked != NULL || wait != NULL || closed != NULL || vip_failure != NULL;
 	if (limit == NULL)
 		limit = condition_with(leader, 0, CONDITION_DATABASE_LACKS_SOFTWARE);
 	buf_adds(&text, limit != NULL ? "not for all clients: the primary is "
@@ -194,8 +209,8 @@ static json_t *assess_primary(const json_t *members, const json_t *leader, const
 	} else if (unchecked != NULL) {
 		buf_adds(&text, ", and its agent could not check it: ");
 		buf_add_shown(&text, unchecked);
-	} else if (commits_wait) {
-		buf_adds(&text, ", and commits wait: too few synchronous standbys are streaming");
+	} else if (wait != NULL) {
+		buf_addf(&text, ", and commits wait: %s", wait);
 	} else if (closed != NULL) {
 		buf_adds(&text, ", and the pooler's write port is not open on ");
 		assessment_add_name(&text, closed);
@@ -294,15 +309,15 @@ void status_assess(json_t *status)
 	struct assessment a = { .status = status,
 		.members = json_object_get(status, "members"),
 		.leader = status_member(status, json_path_str(status, "leader")) };
-	json_t *conditions = all_conditions(a.members, a.leader);
-	a.conditions = conditions;
 	a.stopped = is_stopped(&a);
+	votes_collect(status, a.leader);
+	json_t *conditions = all_conditions(&a);
+	a.conditions = conditions;
 	json_t *writes = assess_writes(&a, &a.serves);
 	bool in_doubt = a.serves && !is_true(writes, "ok");
 	bool stands_by = a.leader != NULL && is_true(status, "settings.standby_cluster");
 	a.serves |= stands_by && !is_true(a.leader, "unreachable");
 	json_t *health = json_pack("{s:n,s:o}", "level", "writes", writes);
-	votes_collect(status, a.leader);
 	obstacles_assess(&a);
 	failover_assess(&a, health);
 	json_object_set_new(health, "reboot", reboot_assess(&a, health));

@@ -119,6 +119,9 @@ static json_t *member_entry(const struct status_source *s, const struct member *
 		out, "server_version", integer_or_null(json_object_get(key, "server_version")));
 	json_object_set_new(out, "installed_server_version",
 		integer_or_null(json_object_get(key, "installed_server_version")));
+	if (json_is_true(json_object_get(key, "would_start")))
+		json_object_set_new(
+			out, "start_check", json_pack("{s:s,s:n}", "result", "passed", "reason"));
 	json_object_set_new(out, "stopped", m->knows_stop ? json_boolean(m->stopped) : json_null());
 	json_object_set_new(out, "failover_priority", json_integer(m->tags.failover_priority));
 	json_object_set_new(out, "failover_obstacle", leads ? json_null() : obstacle_of(s, m));

@@ -71,6 +71,10 @@ void config_send_api(struct config *cf);   /* its settings */
 
 /* All that keeps an agent with this configuration from starting; local_fit came before. */
 MUST_USE enum err_code config_refused(const struct local_config *c, struct err *err);
+/* The same for the file as it is now, without applying it. *out_differs: a reload would change what
+ * PostgreSQL, the pooler or the REST API start with. */
+MUST_USE enum err_code config_check_file(
+	const struct config *cf, bool *out_differs, struct err *err);
 /* ERR_NOTFOUND: no store is named; else this version cannot use it. */
 MUST_USE enum err_code config_store_refused(const json_t *tree, struct err *err);
 

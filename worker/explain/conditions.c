@@ -75,6 +75,15 @@ void conditions_hold(struct conditions *cs, enum entry_id id, const struct field
 	journal_add(cs->g, id, JOURNAL_BEGAN, c->fields);
 }
 
+bool conditions_have_flag(const struct conditions *cs, unsigned flags)
+{
+	for (unsigned i = 0; i < cs->count; i++) {
+		if (cs->rows[i].held && (entry_of(cs->rows[i].id)->flags & flags) != 0)
+			return true;
+	}
+	return false;
+}
+
 void conditions_end(struct conditions *cs, int64_t now_ms)
 {
 	int64_t grace_ms = INHERITED_MIN_MS + INHERITED_CYCLES * cs->g->set.loop_wait_ms;

@@ -30,6 +30,8 @@ struct conditions {
 void conditions_begin(struct conditions *cs, int64_t now_ms);
 #define condition_holds(cs, id, ...) conditions_hold(cs, id, &(struct fields){ __VA_ARGS__ })
 void conditions_hold(struct conditions *cs, enum entry_id id, const struct fields *values);
+/* Whether a condition with one of these flags has been named in this pass. */
+bool conditions_have_flag(const struct conditions *cs, unsigned flags);
 void conditions_end(struct conditions *cs, int64_t now_ms);
 
 enum conditions_use {

@@ -129,9 +129,11 @@ void detect_config(struct explain *ex)
 	if (json_path_text(ex->g->tree, "raft.certificate_unused") != NULL)
 		condition_holds(&ex->conditions, CONDITION_SERVER_CERTIFICATE_UNUSED,
 			.reason = json_path_text(ex->g->tree, "raft.certificate_unused"));
-	if (cf->file_error[0] != '\0')
+	const char *file_error =
+		cf->file_error[0] != '\0' ? cf->file_error : ex->start_check.file_error;
+	if (file_error[0] != '\0')
 		condition_holds(
-			&ex->conditions, CONDITION_CONFIG_FILE_INVALID, .reason = cf->file_error);
+			&ex->conditions, CONDITION_CONFIG_FILE_INVALID, .reason = file_error);
 	if (cf->told.keys != NULL && cf->told.keys[0] != '\0')
 		condition_holds(
 			&ex->conditions, CONDITION_DYNAMIC_CONFIG_IGNORED, .reason = cf->told.keys);

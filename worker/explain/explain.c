@@ -47,6 +47,7 @@ void explain_update(struct explain *ex)
 	detect_backup(ex);
 	detect_verification(ex);
 	detect_vitals(ex);
+	detect_start_fault(ex);
 	if (notify_failure(ex->notify) != NULL)
 		condition_holds(&ex->conditions, CONDITION_NOTIFICATION_FAILS,
 			.reason = notify_failure(ex->notify));
@@ -99,6 +100,7 @@ void explain_decided(struct explain *ex, const struct ha_plan *plan)
 	ex->verdict.due = true;
 	explain_update(ex);
 	vitals_follow(ex);
+	start_check_follow(ex);
 	explain_check_installed(ex, INSTALLED_CYCLES * ex->g->set.loop_wait_ms);
 }
 

@@ -76,6 +76,21 @@ struct vitals {
 	bool watched;	    /* a condition depends on the sample, so each cycle takes a new one */
 };
 
+/* Whether this node would come back after a reboot (start_check.c). */
+struct start_check {
+	json_t *result; /* as check_start.h describes it; owned; NULL = no run has ended yet */
+	json_t *next;	/* the same of the run in progress */
+	char file_error[FIELD_TEXT_BYTES]; /* of the agent's configuration; "" = none */
+	bool passed;
+	bool outdated; /* a file has changed since that result */
+	bool due;      /* this run goes on even if no file has changed */
+	unsigned settings_serial;
+	uint64_t settings_hash;
+	int64_t began_ms, ended_ms, retry_ms;
+	struct co co;
+	struct pgc conn;
+};
+
 /* The standing assessment of the cluster (verdict.c). */
 struct verdict {
 	json_t *summary; /* {"level", "writes", "failover"} for the metrics; owned; NULL = none yet
@@ -104,6 +119,7 @@ struct explain {
 	struct last_seen seen;
 	struct race_notes race;
 	struct vitals vitals;
+	struct start_check start_check;
 	struct verdict verdict;
 	char notes[FIELD_TEXT_BYTES];	   /* of the HA cycle in progress */
 	char last_notes[FIELD_TEXT_BYTES]; /* of the last complete one */
@@ -180,6 +196,12 @@ void vitals_report_failure(const struct explain *ex, json_t *service_checks);
 void vitals_ask(struct explain *ex);
 bool explain_delays_replay(const struct server *srv); /* by recovery_min_apply_delay */
 void detect_vitals(struct explain *ex);
+
+/* start_check.c */
+void start_check_follow(struct explain *ex);  /* after each HA cycle */
+void start_check_refresh(struct explain *ex); /* on a request for the status */
+json_t *start_check_describe(const struct explain *ex);
+void detect_start_fault(struct explain *ex);
 
 /* activity.c */
 extern const char activity_query[];

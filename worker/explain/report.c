@@ -182,6 +182,10 @@ static void add_postgres(const struct explain *ex, json_t *out)
 	json_object_set_new(out, "reloading", json_boolean(upkeep_reloading(srv)));
 	json_object_set_new(out, "standbys", standbys_of(ex->store->c, f));
 	json_object_set_new(out, "missing_standbys", json_integer(missing_standbys(f)));
+	json_object_set_new(out, "waiting_commits",
+		json_integer(f->valid && ex->vitals.generation == srv->host.pg.generation
+				     ? json_path_int(ex->vitals.sample, "waiting_commits")
+				     : 0));
 	json_object_set_new(out, "slots", json_array());
 	json_object_set_new(out, "archive", archive_of(ex));
 	json_object_set_new(out, "backups", backup_report(srv));
@@ -213,6 +217,7 @@ static json_t *report_without_slots(const struct explain *ex)
 	json_object_set_new(out, "service_checks", service_checks_report(ex->server));
 	vitals_report_failure(ex, json_object_get(out, "service_checks"));
 	vip_check_report(ex->vip_check, json_object_get(out, "service_checks"));
+	json_object_set_new(out, "start_check", start_check_describe(ex));
 	json_object_set_new(out, "etcd_nodes", etcd_nodes_describe(ex->etcd_nodes));
 	json_object_set_new(out, "site_replication", site_replication_describe(ex));
 	json_object_set_new(out, "pooler", pooler_describe(ex->server->pooler));
@@ -306,7 +311,7 @@ void report_facts_arrived(struct explain *ex)
 		!installed_checking(ex->server) && !service_checks_run(ex->server) &&
 		!database_check_ends_soon(ex->server) && !etcd_nodes_are_asked(ex->etcd_nodes) &&
 		!remote_primary_is_asked(ex->server) && !ex->store->write_test_due &&
-		!vip_check_runs(ex->vip_check))
+		!vip_check_runs(ex->vip_check) && !ex->start_check.co.active)
 		respond_to_all(&ex->g->loop, ex);
 }
 
@@ -337,6 +342,7 @@ bool report_request(struct explain *ex, const struct ipc_msg *m)
 	if (now_ms - ex->vitals.asked_ms >= FRESH_MS)
 		vitals_ask(ex);
 	explain_check_installed(ex, 0);
+	start_check_refresh(ex);
 	service_checks_refresh(ex->server);
 	vip_check_refresh(ex->vip_check);
 	database_check_refresh(ex->server);

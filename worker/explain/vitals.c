@@ -17,10 +17,14 @@
 #define REPLAY_LAG_BYTES (128LL * 1024 * 1024) /* seconds of replay on ordinary hardware */
 
 /* pg_file_settings also reports a valid value that needs a restart as an error. The value of a
- * string setting is left out, because it may be a secret. */
+ * string setting is left out, because it may be a secret. A long statement also ends with a short
+ * wait for the standbys, so a commit counts as waiting only if a second reading shows it too. */
 static const char query[] =
-	"WITH a AS (SELECT datid, usesysid, backend_type, client_addr, query_start, wait_event,"
+	"WITH a AS (SELECT pid, datid, usesysid, backend_type, client_addr, query_start, "
+	"wait_event,"
 	" wait_event_type FROM pg_catalog.pg_stat_get_activity(NULL)),"
+	" commits AS (SELECT pid FROM a WHERE wait_event = 'SyncRep'"
+	" AND pg_catalog.clock_timestamp() - query_start > '1 s'),"
 	" files AS (SELECT * FROM pg_catalog.pg_file_settings)"
 	" SELECT pg_catalog.json_build_object("
 	"'clients', (SELECT pg_catalog.count(*) FROM a WHERE backend_type = 'client backend'),"
@@ -33,8 +37,10 @@ static const char query[] =
 	"'client_limit', pg_catalog.current_setting('max_connections')::int"
 	" - COALESCE(pg_catalog.current_setting('reserved_connections', true)::int, 0)"
 	" - pg_catalog.current_setting('superuser_reserved_connections')::int,"
-	"'waiting_commits', (SELECT pg_catalog.count(*) FROM a WHERE wait_event = 'SyncRep'"
-	" AND pg_catalog.clock_timestamp() - query_start > '2 s'),"
+	"'waiting_commits', CASE WHEN NOT EXISTS (TABLE commits) THEN 0"
+	" WHEN pg_catalog.pg_sleep(0.1) IS NOT NULL THEN (SELECT pg_catalog.count(*)"
+	" FROM pg_catalog.pg_stat_get_activity(NULL)"
+	" WHERE wait_event = 'SyncRep' AND pid IN (TABLE commits)) END,"
 	"'replay_wait', (SELECT wait_event_type || ':' || wait_event FROM a"
 	" WHERE backend_type = 'startup' AND (wait_event_type = 'Lock'"
 	" OR wait_event_type LIKE 'Buffer%' OR wait_event LIKE 'RecoveryConflict%')),"

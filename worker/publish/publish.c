@@ -452,6 +452,8 @@ static void add_software(const struct publish *pb, json_t *o)
 	installed_describe(pb->server, o);
 	if (*pb->has_commit_module)
 		json_object_set_new(o, "commit_module", json_true());
+	if (*pb->would_start)
+		json_object_set_new(o, "would_start", json_true());
 }
 
 /* A key that is unchanged, and under this worker's lease, is written only to learn whether the DCS

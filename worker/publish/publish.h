@@ -13,7 +13,7 @@ struct publish {
 	const struct requests *requests;
 	const struct conditions *conditions;
 	json_t *const *told, *const *verdict; /* of notify.h and explain.h; each may hold NULL */
-	const bool *has_commit_module;
+	const bool *has_commit_module, *would_start;
 	const struct etcd_nodes *etcd_nodes;
 	const struct fast_failover *fast_failover;
 	const enum vip_offer *vip_offer;

@@ -288,6 +288,17 @@ enum err_code local_reload(struct local_config *c, bool *out_changed, struct err
 	return ERR_OK;
 }
 
+enum err_code local_read_again(
+	const struct local_config *c, struct local_config *out, struct err *err)
+{
+	*out = (struct local_config){ .path = strdup(c->path),
+		.env = json_incref(c->env),
+		.base = json_incref(c->base),
+		.over = json_incref(c->over) };
+	return out->path != NULL ? build(out, NULL, err)
+				 : err_set(err, ERR_NOMEM, 0, "configuration");
+}
+
 json_t *local_files(const struct local_config *c, struct err *err)
 {
 	const char *whole = c->base == NULL ? getenv("PATRONI_CONFIGURATION") : NULL;

@@ -32,6 +32,10 @@ MUST_USE enum err_code local_load(struct local_config *c, const char *path, stru
 void local_fit(struct local_config *c, const struct validate_pg *pg);
 /* Read the file again. *out_changed; on an error the old tree stays. */
 MUST_USE enum err_code local_reload(struct local_config *c, bool *out_changed, struct err *err);
+/* Reads the file as the next start would, and leaves c as it is. Call local_done() for out, also
+ * after an error. */
+MUST_USE enum err_code local_read_again(
+	const struct local_config *c, struct local_config *out, struct err *err);
 /* Reads the files again, and returns each one separately, in the order in which they are merged:
  * [{"name": path or "PATRONI_CONFIGURATION", "tree": {..}, "lines": {..}}]. New reference. */
 json_t *local_files(const struct local_config *c, struct err *err);

@@ -45,6 +45,16 @@ bool program_find(const char *dir, const char *name, char *out, size_t out_len)
 	return false;
 }
 
+bool program_find_etcd(char *out, size_t len)
+{
+	static const char *const dirs[] = { NULL, "/usr/bin", "/usr/local/bin", "/opt/etcd" };
+	for (unsigned i = 0; i < ARRAY_LEN(dirs); i++) {
+		if (program_find(dirs[i], "etcd", out, len))
+			return true;
+	}
+	return false;
+}
+
 /* The agent's user can name the program, so it gets neither root's IDs nor root's terminal. A
  * caller that has borrowed a user's IDs runs it as that user. */
 static bool prepare_child(const void *unused)

@@ -9,6 +9,7 @@
 
 /* An executable file `name` in dir ("" or NULL: in PATH); a name with a slash is taken as it is. */
 MUST_USE bool program_find(const char *dir, const char *name, char *out, size_t out_len);
+MUST_USE bool program_find_etcd(char *out, size_t out_len); /* for the section raft */
 /* Major version of `postgres --version` as text ("15", "9.6"); bounded at 5 s. */
 MUST_USE enum err_code program_version(
 	const char *dir, const char *name, char *out_major, size_t out_len, struct err *err);

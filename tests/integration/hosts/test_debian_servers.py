@@ -1,4 +1,5 @@
 """From the installed packages to a cluster and back, on a Debian with systemd whose own servers run."""
+import json
 import pathlib
 import re
 import subprocess
@@ -53,6 +54,30 @@ def uninstall(m, heading):
     section = pathlib.Path(ROOT, "docs/reference/uninstall.md").read_text().split("## " + heading)[1].split("\n## ")[0]
     for command in re.findall(r"(?m)^    (?!pgregent leave)(.*)", section):
         m.ok("sh", "-c", "yes | " + command.replace("15", str(MAJOR)))
+
+
+def test_status_knows_what_a_boot_would_lack(m):
+    def lacks(text):
+        wait_until(lambda: "no: node1 would not come back: " + text in m.run("pgregentctl", "status", "--format", "json").stdout, 60,
+                   lambda: m.run("pgregentctl", "status").stdout, every=1)
+
+    def lacks_nothing():
+        def check():
+            return json.loads(m.run("pgregentctl", "status", "--format", "json").stdout)["members"][0].get("start_check", {})
+        wait_until(lambda: check().get("result") == "passed", 60, check, every=1)
+
+    start_servers(m)
+    m.ok("sh", "-ec", " ".join(INIT) + " --pooler; pgregentctl edit-config --force -s ttl=30 -s retry_timeout=10")
+    lacks_nothing()
+    m.ok("systemctl", "disable", "pgregent")
+    lacks("the unit pgregent.service is not enabled")
+    m.ok("systemctl", "enable", "pgregent")
+    for program in ("/usr/bin/etcd", "/usr/sbin/pgbouncer", "/usr/bin/pgregent", "/usr/lib/pgregent/pgregent-store"):
+        lacks_nothing()
+        m.ok("mv", program, program + ".away")
+        lacks("the program " + (program if "pgregent" in program else program.split("/")[-1]))
+        m.ok("mv", program + ".away", program)
+    lacks_nothing()
 
 
 def test_init_turns_unused_servers_off_and_the_manual_uninstalls(m):

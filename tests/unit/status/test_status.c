@@ -18,13 +18,19 @@
 	"{\"role\":\"replica\",\"state\":\"running\",\"replication_state\":\"streaming\","         \
 	"\"timeline\":1,\"xlog_location\":" #lsn more "}"
 #define OURS		",\"pgregent\":\"0.2.0\""
+#define UNCHECKED	",\"pgregent\":\"0.5.0\""
+#define CHECKED		UNCHECKED ",\"would_start\":true"
+#define IN_STATE(state) "{\"role\":\"replica\",\"state\":\"" state "\"}"
+#define ARCHIVE(more)                                                                              \
+	"{\"role\":\"replica\",\"state\":\"running\",\"xlog_location\":9000000,"                   \
+	"\"replication_state\":\"in archive recovery\"" more "}"
 #define CONDITION(name) ",\"conditions\":[{\"name\":\"" name "\",\"fields\":{}}]"
 
 static const struct row {
 	const char *what, *leader, *a, *b, *c, *sync;
 	struct settings set;
 	unsigned embedded_nodes;
-	const char *level, *writes, *failover, *loss;
+	const char *level, *writes, *failover, *loss, *reboot;
 } rows[] = {
 	{ "equal replicas", "a", LEADER(""), REPLICA(9000000, ""), REPLICA(9000000, ""),
 		.level = "ok", .writes = "yes, on a", .failover = "yes, b or c would take over",
@@ -38,6 +44,29 @@ static const struct row {
 		REPLICA(9000000,
 			",\"tags\":{\"failover_priority\":2}" CONDITION("checksum_failures")),
 		.level = "warning", .failover = "yes, b would" },
+	{ "a replica that is starting", "a", LEADER(""), REPLICA(9000000, ""), IN_STATE("starting"),
+		.level = "warning", .failover = "yes, b would",
+		.reboot = "no: c is not streaming" },
+	{ "a replica that only runs", "a", LEADER(""), REPLICA(9000000, ""), IN_STATE("running"),
+		.level = "warning" },
+	{ "a replica that is being cloned", "a", LEADER(""), REPLICA(9000000, ""),
+		IN_STATE("creating replica"), .level = "warning" },
+	{ "a replica that reads the archive", "a", LEADER(""), REPLICA(9000000, ""), ARCHIVE(""),
+		.level = "warning" },
+	{ "and is meant to", "a", LEADER(""), REPLICA(9000000, ""),
+		ARCHIVE(",\"tags\":{\"nostream\":true}"), .level = "ok", .reboot = "yes" },
+	{ "earlier releases have no start check", "a", LEADER(OURS), REPLICA(9000000, OURS),
+		.reboot = "yes" },
+	{ "but their conditions count", "a", LEADER(OURS),
+		REPLICA(9000000, OURS CONDITION("hba_invalid")),
+		.reboot = "no: b would not come back: pg_hba.conf has an error" },
+	{ "a start check has not passed", "a", LEADER(CHECKED), REPLICA(9000000, UNCHECKED),
+		.level = "ok", .reboot = "no: b may not come back" },
+	{ "all start checks have passed", "a", LEADER(CHECKED), REPLICA(9000000, CHECKED),
+		.reboot = "yes" },
+	{ "no standby confirms the WAL", "a", LEADER(CONDITION("wal_unconfirmed")),
+		REPLICA(9000000, ""), .writes = "unknown: the primary is a, and commits wait",
+		.reboot = "no: commits wait" },
 	{ "a tag and lag", "a", LEADER(""), REPLICA(9000000, ",\"tags\":{\"nofailover\":true}"),
 		REPLICA(1000, ""), .level = "warning", .failover = "no: no replica can",
 		.loss = "unknown" },
@@ -116,6 +145,7 @@ static void test_health(void **state)
 		expect_start(r->what, status, "health.writes.text", r->writes);
 		expect_start(r->what, status, "health.failover.text", r->failover);
 		expect_start(r->what, status, "health.data_loss.text", r->loss);
+		expect_start(r->what, status, "health.reboot.text", r->reboot);
 	}
 }
 
@@ -147,6 +177,25 @@ static void test_an_unreachable_member_is_no_candidate(void **state)
 		"name", "member_unreachable");
 	expect_start("unreachable", status_member(status, "b"), "failover_obstacle.name",
 		"member_unreachable");
+}
+
+static void test_a_data_node_without_a_member_is_not_ok(void **state)
+{
+	(void)state;
+	for (int witness = 0; witness <= 1; witness++) {
+		json_auto_t *status = status_of(&rows[0]);
+		json_t *nodes = json_array();
+		for (const char *name = "abcd"; *name != '\0'; name++)
+			json_array_append_new(
+				nodes, json_pack("{s:s#,s:s#,s:b,s:b,s:b}", "name", name, 1,
+					       "address", name, 1, "votes", true, "responds", true,
+					       "witness", witness && *name == 'd'));
+		json_object_set_new(status_member(status, "a"), "etcd_nodes", nodes);
+		status_assess(status);
+		expect_start("node", status, "health.level", witness ? "ok" : "warning");
+		expect_start("node", status, "health.reboot.text",
+			witness ? "yes" : "no: d is not streaming");
+	}
 }
 
 static void test_an_unreachable_leader_is_not_said_to_write(void **state)
@@ -212,6 +261,7 @@ int main(void)
 		cmocka_unit_test(test_health),
 		cmocka_unit_test(test_without_the_dcs_only_a_report_names_the_leader),
 		cmocka_unit_test(test_an_unreachable_member_is_no_candidate),
+		cmocka_unit_test(test_a_data_node_without_a_member_is_not_ok),
 		cmocka_unit_test(test_an_unreachable_leader_is_not_said_to_write),
 		cmocka_unit_test(test_writes_need_a_session_through_the_virtual_ip),
 		cmocka_unit_test(test_every_entry_is_complete),

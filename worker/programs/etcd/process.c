@@ -86,16 +86,6 @@ static struct child etcd_process(const char *const *argv, int out)
 		.prepare = clean_environment };
 }
 
-static bool search(char *out, size_t len)
-{
-	static const char *const dirs[] = { NULL, "/usr/bin", "/usr/local/bin", "/opt/etcd" };
-	for (unsigned i = 0; i < ARRAY_LEN(dirs); i++) {
-		if (program_find(dirs[i], "etcd", out, len))
-			return true;
-	}
-	return false;
-}
-
 /* "etcd Version: 3.4.23", "Go Version: go1.19.8". */
 static enum err_code read_version(struct etcd *e, const char *text, struct err *err)
 {
@@ -120,7 +110,7 @@ static enum err_code read_version(struct etcd *e, const char *text, struct err *
 enum err_code etcd_find(struct etcd *e, struct err *err)
 {
 	AUTO(buf) text = BUF_INIT(65536);
-	if (!search(e->program, sizeof(e->program)))
+	if (!program_find_etcd(e->program, sizeof(e->program)))
 		return err_set(err, ERR_NOTFOUND, 0,
 			"section raft needs the program etcd (Debian: apt-get install "
 			"etcd-server; Enterprise Linux 9: dnf --enablerepo=pgdg-rhel9-extras "

@@ -98,7 +98,7 @@ class Operator:
             return next((f for f in found if f.name == name and f.is_about(member) and re.search(fact, f.message)), None)
         finding = self.wait(there, "condition=%s with %r" % (name, fact), args)
         self.record(name)
-        assert cure in finding.hint and (finding.since or name == "member_unreachable"), self.last
+        assert cure in finding.hint and (finding.since or name in ("member_unreachable", "member_not_streaming")), self.last
         assert not re.search(r"\{\w+(\|shell)?\}", finding.message + finding.hint), self.last
         return finding
 
