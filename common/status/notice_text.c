@@ -141,10 +141,18 @@ static json_t *list_conditions(const json_t *conditions, struct buf *block)
 	return listed;
 }
 
-static const char *title_of(const char *level, enum entry_level before)
+static const char *title_of(
+	const char *level, const struct told_status *told, const struct told_status *now)
 {
+	enum entry_level before = told->level;
 	if (str_eq(level, "ok"))
 		return "OK again";
+	if (now->level == before && now->writes != told->writes && before == LEVEL_WARNING)
+		return now->writes == 0 ? "Writes work again, but still WARNING"
+					: "Still WARNING, and writes are affected";
+	if (now->level == before && now->writes != told->writes)
+		return now->writes == 0 ? "Writes work again, but still CRITICAL"
+					: "Still CRITICAL, and writes are affected";
 	if (str_eq(level, "critical"))
 		return before == LEVEL_CRITICAL ? "Still CRITICAL, with other causes" : "CRITICAL";
 	return before == LEVEL_CRITICAL	 ? "No longer critical, but WARNING"
@@ -152,7 +160,8 @@ static const char *title_of(const char *level, enum entry_level before)
 					 : "WARNING";
 }
 
-json_t *notice_of_status(const json_t *status, const struct told_status *before, int64_t hold_ms)
+json_t *notice_of_status(const json_t *status, const struct told_status *before,
+	const struct told_status *after, int64_t hold_ms)
 {
 	AUTO(buf) block = BUF_INIT(4 * ENTRY_TEXT_BYTES);
 	/* A chat has more readers than the REST API has logins. */
@@ -181,7 +190,7 @@ json_t *notice_of_status(const json_t *status, const struct told_status *before,
 		buf_addf(&block,
 			"\nThe level changes often. An improvement is reported after %lld min.\n",
 			(long long)hold_ms / 60000);
-	return finish(status, title_of(level, before->level), before->at_ms, &block,
+	return finish(status, title_of(level, before, after), before->at_ms, &block,
 		json_pack("{s:s,s:s,s:s,s:O?,s:s,s:s,s:s?,s:s?,s:o}", "event",
 			ok ? "resolved" : "status", "level", level, "previous_level",
 			before->level == LEVEL_INFO ? "ok" : entry_level_word(before->level),

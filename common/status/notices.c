@@ -10,11 +10,14 @@
 #define MINUTE_MS 60000
 /* A switchover or a restart changes the level for a shorter time, and that is no trouble. */
 #define SETTLE_MS 10000
+/* After those, a replica needs some time to stream again, and its member key an HA cycle to show
+ * that. */
+#define REJOIN_MS 30000
 /* Trouble that returns within this time adds up, so a fault that comes and goes is reported too. */
 #define CALM_MS 30000
 /* A longer gap between two observations says nothing of the time between them. */
 #define STEP_MAX_MS 2000
-/* A level that rises again and again is reported as improved only after 1 to 16 minutes. */
+/* The end of a warning that returns again and again is reported only after 1 to 16 minutes. */
 #define RELAPSE_MS    (30 * MINUTE_MS)
 #define RELAPSES_FREE 3
 #define DOUBLINGS_MAX 4
@@ -30,12 +33,12 @@
 
 json_t *told_encode(const struct told *t)
 {
-	return json_pack("{s:{s:I,s:o,s:I},s:{s:I,s:i,s:I,s:I,s:I}}", "leader", "at",
+	return json_pack("{s:{s:I,s:o,s:I},s:{s:I,s:i,s:I,s:I,s:I,s:I}}", "leader", "at",
 		(json_int_t)t->leader.at_ms, "name", json_string_or_null(t->leader.name),
 		"timeline", (json_int_t)t->leader.timeline, "status", "at",
 		(json_int_t)t->status.at_ms, "level", (int)t->status.level, "causes",
 		(json_int_t)t->status.causes, "relapses", (json_int_t)t->status.relapses, "repeats",
-		(json_int_t)t->status.repeats);
+		(json_int_t)t->status.repeats, "writes", (json_int_t)t->status.writes);
 }
 
 /* The value comes from the DCS or from another member. */
@@ -59,6 +62,7 @@ void told_adopt(struct told *t, const json_t *doc)
 		t->status = (struct told_status){ .at_ms = status_at_ms,
 			.level = (enum entry_level)bounded(doc, "status.level", LEVEL_CRITICAL),
 			.causes = json_path_int(doc, "status.causes"),
+			.writes = json_path_int(doc, "status.writes"),
 			.relapses = bounded(doc, "status.relapses", INT32_MAX),
 			.repeats = bounded(doc, "status.repeats", INT32_MAX) };
 }
@@ -98,6 +102,34 @@ static int64_t hash_of_causes(const json_t *status)
 	return (int64_t)(sum & INT32_MAX);
 }
 
+/* The text also has names and numbers that change without a change for the clients. So only its
+ * first word counts, and the condition that keeps some clients from writing. */
+static int64_t hash_of_writes(const json_t *status)
+{
+	const char *text = json_path_or_empty(status, "health.writes.text");
+	const char *condition = strstr(text, "; see the condition ");
+	if (json_is_true(json_path(status, "health.writes.ok")) ||
+		json_is_true(json_path(status, "settings.standby_cluster")))
+		return 0;
+	uint64_t hash = hash_add_bytes(HASH_START, text, strcspn(text, ":"));
+	return (int64_t)(hash_add_str(hash, condition) & INT32_MAX) | 1;
+}
+
+/* Whether the only trouble is a replica that does not stream, without a known cause. */
+static bool awaits_replica(const json_t *status)
+{
+	const json_t *conditions = json_object_get(status, "conditions");
+	bool awaits = false;
+	for (size_t i = 0; i < json_array_size(conditions); i++) {
+		const json_t *c = json_array_get(conditions, i);
+		if (entry_named(json_path_str(c, "name")) == CONDITION_MEMBER_NOT_STREAMING)
+			awaits = true;
+		else if (!str_eq(json_path_str(c, "level"), "info"))
+			return false;
+	}
+	return awaits && str_eq(json_path_str(status, "health.level"), "warning");
+}
+
 static void track(int64_t *since_ms, bool holds, int64_t now_ms)
 {
 	if (!holds || *since_ms == 0)
@@ -131,6 +163,19 @@ static bool is_bootstrapping(const struct notices *n, const json_t *status)
 	return n->told.leader.at_ms == 0 && json_path_str(status, "system_identifier") == NULL;
 }
 
+/* Short failures of writes add up, as those of the level do. */
+static void observe_writes(struct notices *n, int64_t writes, int64_t step_ms)
+{
+	if (n->writes != 0)
+		n->untold_writes_ms += step_ms < STEP_MAX_MS ? step_ms : STEP_MAX_MS;
+	if (writes != n->writes || n->writes_since_ms == 0)
+		n->writes_since_ms = n->observed_ms;
+	n->writes = writes;
+	if (n->told.status.writes != 0 ||
+		(writes == 0 && has_lasted(n, n->writes_since_ms, CALM_MS)))
+		n->untold_writes_ms = 0;
+}
+
 void notices_observe(struct notices *n, const json_t *status, int64_t now_ms, int64_t wall_ms)
 {
 	const char *word = json_path_str(status, "health.level");
@@ -142,6 +187,12 @@ void notices_observe(struct notices *n, const json_t *status, int64_t now_ms, in
 		   : str_eq(word, "ok")	       ? LEVEL_INFO
 					       : entry_level_of_word(word);
 	n->causes = hash_of_causes(status);
+	n->settle_ms = awaits_replica(status)
+			       ? REJOIN_MS + json_path_int(status, "settings.loop_wait_ms")
+			       : SETTLE_MS;
+	observe_writes(n,
+		is_bootstrapping(n, status) ? n->told.status.writes : hash_of_writes(status),
+		step_ms);
 	for (enum entry_level level = LEVEL_WARNING; level <= LEVEL_CRITICAL; level++) {
 		track(&n->below_since_ms[level], n->level < level, now_ms);
 		if (before >= level)
@@ -158,7 +209,8 @@ void notices_observe(struct notices *n, const json_t *status, int64_t now_ms, in
 
 bool notices_are_waiting(const struct notices *n)
 {
-	return n->level != n->told.status.level || n->other_leader_since_ms != 0;
+	return n->level != n->told.status.level || n->writes != n->told.status.writes ||
+	       n->other_leader_since_ms != 0;
 }
 
 /* ---- what is due ---- */
@@ -200,15 +252,25 @@ static int64_t doubled(int64_t ms, int64_t times)
 
 static int64_t hold_of(const struct told_status *told)
 {
-	return told->relapses < RELAPSES_FREE ? SETTLE_MS
-					      : doubled(MINUTE_MS, told->relapses - RELAPSES_FREE);
+	return told->relapses < RELAPSES_FREE || told->level == LEVEL_CRITICAL
+		       ? SETTLE_MS
+		       : doubled(MINUTE_MS, told->relapses - RELAPSES_FREE);
+}
+
+/* No earlier notification delays this one. */
+static bool writes_are_due(const struct notices *n)
+{
+	return n->writes != n->told.status.writes &&
+	       (has_lasted(n, n->writes_since_ms, SETTLE_MS) || n->untold_writes_ms >= SETTLE_MS);
 }
 
 static bool status_is_due(const struct notices *n, int64_t age_ms)
 {
 	const struct told_status *told = &n->told.status;
+	if (writes_are_due(n))
+		return true;
 	if (n->level > told->level)
-		return n->untold_ms[n->level] >= SETTLE_MS;
+		return n->untold_ms[n->level] >= n->settle_ms;
 	if (n->level < told->level)
 		return has_lasted(n, n->below_since_ms[n->level + 1], hold_of(told));
 	return has_lasted(n, n->other_causes_since_ms, CAUSES_SETTLE_MS) &&
@@ -226,11 +288,13 @@ static json_t *next_of_status(
 	*out = (struct told_status){ .at_ms = later_than(told->at_ms, wall_ms),
 		.level = n->level,
 		.causes = n->causes,
+		.writes = n->writes,
 		.relapses = age_ms < RELAPSE_MS ? told->relapses + (n->level > told->level) : 0,
-		.repeats = n->level == told->level && age_ms < REPEATS_END_MS ? told->repeats + 1
-									      : 0 };
+		.repeats = n->level == told->level && age_ms < REPEATS_END_MS
+				   ? told->repeats + (n->writes == told->writes)
+				   : 0 };
 	bool flaps = n->level > told->level && hold_of(out) > SETTLE_MS;
-	return notice_of_status(status, told, flaps ? hold_of(out) : 0);
+	return notice_of_status(status, told, out, flaps ? hold_of(out) : 0);
 }
 
 json_t *notices_next(

@@ -18,8 +18,9 @@ struct told {
 		int64_t at_ms;
 		enum entry_level level; /* LEVEL_INFO stands for ok */
 		int64_t causes;		/* a hash of the conditions that were listed */
-		int64_t relapses;	/* how often the level has risen in close succession */
-		int64_t repeats;	/* the same for notifications that kept the level */
+		int64_t writes;	  /* a hash of the line Writes; 0 = nothing is wrong with them */
+		int64_t relapses; /* how often the level has risen in close succession */
+		int64_t repeats;  /* the same for notifications that kept the level */
 	} status;
 };
 
@@ -28,7 +29,9 @@ struct notices {
 	struct told told;
 	int64_t observed_ms;
 	enum entry_level level;
-	int64_t causes;
+	int64_t causes, writes;
+	int64_t settle_ms; /* how long the present level must last before it is reported */
+	int64_t writes_since_ms, untold_writes_ms;
 	int64_t untold_ms[LEVEL_CRITICAL + 1]; /* how long this level or a higher one has held */
 	int64_t below_since_ms[LEVEL_CRITICAL + 1];
 	int64_t other_causes_since_ms, other_leader_since_ms;
@@ -51,5 +54,6 @@ json_t *notices_next(
 /* row: of the status document's history, or NULL if the change has none. */
 json_t *notice_of_leader(const json_t *status, const struct told_leader *before, const json_t *row);
 /* hold_ms: how long an improvement must last, if that is longer than usual; else 0. */
-json_t *notice_of_status(const json_t *status, const struct told_status *before, int64_t hold_ms);
+json_t *notice_of_status(const json_t *status, const struct told_status *before,
+	const struct told_status *after, int64_t hold_ms);
 json_t *notice_of_test(const json_t *status);

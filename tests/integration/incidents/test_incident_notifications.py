@@ -62,6 +62,19 @@ def test_a_switchover_and_a_failover_are_told_once(make):
         assert len(leader_changes()) == 2
 
 
+def test_an_open_warning_does_not_delay_a_change_of_writes(make):
+    with Webhook() as webhook:
+        c, op = start_notifying(make, webhook, 1)
+        (n0,) = c.members
+        wait_until(lambda: webhook.got and webhook.got[-1]["level"] == "warning", BOUND, "the warning of a single member")
+        webhook.seen = len(webhook.got)
+        n0.sql("CREATE DATABASE shop")
+        n0.sql("ALTER DATABASE shop SET default_transaction_read_only = on")
+        assert "database_read_only" in webhook.next(level="warning", previous_level="warning")["writes"]
+        n0.sql("ALTER DATABASE shop RESET ALL")
+        assert webhook.next(level="warning", writes="yes, on n0")["text"].startswith("Writes work again")
+
+
 def test_one_member_tells_of_a_cluster_without_a_leader_or_a_dcs(make):
     with Webhook() as webhook:
         c, op = start_notifying(make, webhook, 3, ttl=20, retry_timeout=5)

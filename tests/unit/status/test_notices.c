@@ -163,6 +163,61 @@ static void test_a_lasting_warning_hides_nothing(void **state)
 	assert_true(m.sent.len < 16 * strlen("warning ")); /* in twelve hours */
 }
 
+static void set_writes(struct member_run *m, const char *text)
+{
+	json_object_set_new(json_object_get(m->status, "health"), "writes",
+		json_pack("{s:b,s:s}", "ok", str_starts(text, "yes"), "text", text));
+}
+
+static void test_a_change_of_writes_is_told_at_once(void **state)
+{
+	static const char *const texts[] = {
+		"not for all clients: a; see the condition pooler_down",
+		"not for all clients: a; see the condition lock_queue", "yes, on a",
+		"unknown: the primary is a", "yes, on a"
+	};
+	AUTO(member_run) m = healthy();
+	(void)state;
+	stay(&m, "warning", 20);
+	for (unsigned i = 0; i < 4 * ARRAY_LEN(texts); i++) {
+		buf_reset(&m.sent);
+		set_writes(&m, texts[i % ARRAY_LEN(texts)]);
+		stay(&m, "warning", 12);
+		assert_string_equal(buf_str(&m.sent), "warning ");
+		assert_string_equal(json_path_str(m.last, "writes"), texts[i % ARRAY_LEN(texts)]);
+	}
+	/* Neither a switchover nor another name in the line is such a change. */
+	buf_reset(&m.sent);
+	set_writes(&m, "no: the cluster has no leader");
+	stay(&m, "warning", 3);
+	set_writes(&m, "yes, on b");
+	stay(&m, "warning", 600);
+	assert_string_equal(buf_str(&m.sent), "");
+}
+
+static void test_a_cured_critical_is_told_at_once(void **state)
+{
+	AUTO(member_run) m = healthy();
+	(void)state;
+	for (int i = 0; i < 10; i++) {
+		buf_reset(&m.sent);
+		stay(&m, "critical", 40);
+		stay(&m, "ok", 12);
+		assert_string_equal(buf_str(&m.sent), "critical ok ");
+	}
+}
+
+static void test_a_replica_gets_time_to_stream_again(void **state)
+{
+	AUTO(member_run) m = healthy();
+	(void)state;
+	add_condition(&m, "member_not_streaming", "b", json_object());
+	stay(&m, "warning", 25);
+	assert_string_equal(buf_str(&m.sent), "");
+	stay(&m, "warning", 10);
+	assert_string_equal(buf_str(&m.sent), "warning ");
+}
+
 static void test_leaders(void **state)
 {
 	AUTO(member_run) m = healthy();
@@ -316,6 +371,9 @@ int main(void)
 	const struct CMUnitTest tests[] = { cmocka_unit_test(test_levels),
 		cmocka_unit_test(test_the_end_of_flapping_is_reported),
 		cmocka_unit_test(test_a_lasting_warning_hides_nothing),
+		cmocka_unit_test(test_a_change_of_writes_is_told_at_once),
+		cmocka_unit_test(test_a_cured_critical_is_told_at_once),
+		cmocka_unit_test(test_a_replica_gets_time_to_stream_again),
 		cmocka_unit_test(test_leaders), cmocka_unit_test(test_another_member_takes_over),
 		cmocka_unit_test(test_names_stay_text), cmocka_unit_test(test_kinds_of_change),
 		cmocka_unit_test(test_the_section) };
