@@ -13,7 +13,7 @@ static json_t *new_condition(const struct assessment *a, const char *name, const
 }
 
 /* A document is assessed again after reports were merged into it. Returns whether a warning
- * remains. */
+ * about the member remains. One about writes does not count: it is dropped for a former leader. */
 static bool remove_earlier(json_t *conditions)
 {
 	bool warns = false;
@@ -23,7 +23,7 @@ static bool remove_earlier(json_t *conditions)
 			json_array_remove(conditions, i);
 		else
 			warns |= !str_eq(json_path_str(c, "level"), "info") &&
-				 !condition_has_flag(c, CLUSTER_WIDE);
+				 !condition_has_flag(c, CLUSTER_WIDE | BLOCKS_WRITES);
 	}
 	return warns;
 }

@@ -238,8 +238,11 @@ static void begin(struct explain *ex, bool due)
 
 void start_check_follow(struct explain *ex)
 {
-	const struct start_check *sc = &ex->start_check;
+	struct start_check *sc = &ex->start_check;
 	int64_t now_ms = clock_boot_ms(), loop_ms = ex->g->set.loop_wait_ms;
+	/* No run could see the repair while PostgreSQL is down, and a reload has its own result. */
+	if (!ex->server->probe.facts.valid && sc->settings_serial != ex->server->pg.settings_serial)
+		sc->file_error[0] = '\0';
 	bool retries = !sc->passed && now_ms - sc->ended_ms >= sc->retry_ms;
 	/* Without the list of files there would be a whole run each time. */
 	bool watches = json_object_get(sc->result, "files") != NULL;
@@ -272,7 +275,7 @@ json_t *start_check_describe(const struct explain *ex)
 void detect_start_fault(struct explain *ex)
 {
 	const struct start_check *sc = &ex->start_check;
-	if (json_path_str(sc->result, "fault") != NULL &&
+	if (json_path_str(sc->result, "fault") != NULL && ex->server->probe.facts.valid &&
 		!conditions_have_flag(&ex->conditions, BLOCKS_START))
 		condition_holds(&ex->conditions, CONDITION_WOULD_NOT_START,
 			.reason = json_path_str(sc->result, "fault"),

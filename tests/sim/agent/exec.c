@@ -137,7 +137,7 @@ static uint64_t hash_parts(const struct member *m)
 	return (m->has_heartbeat ? heartbeat_id(m->heartbeat_key) << 24 : 0) +
 	       ((uint64_t)m->change_pending << 46) + ((uint64_t)m->vip_offer << 47) +
 	       ((uint64_t)m->collation_differs << 49) + ((uint64_t)m->service << 50) +
-	       ((uint64_t)m->cannot_reach[0] << 52) +
+	       ((uint64_t)m->cannot_reach[0] << 52) + ((uint64_t)m->checksum_failures << 61) +
 	       (uint64_t)(m->restore_id * RESTORE_PART_COUNT + m->restore_part) * 1000003 +
 	       (uint64_t)(m->pg_upgrade_id * PGU_PART_COUNT + m->pg_upgrade_part);
 }

@@ -281,6 +281,7 @@ struct sim_node {
 	bool streamed_at_heal;
 	bool volume_fails,
 		address_lost; /* no client can write, and only the service checks show it */
+	bool checksum_failures;
 	bool other_collation; /* its library sorts text differently from that of the others */
 	bool start_fails;     /* a setting that is wrong, a port that is taken */
 	bool reload_fails;    /* ... and the server runs since before it was */

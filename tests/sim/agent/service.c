@@ -32,6 +32,7 @@ static struct sim_service sample(const struct sim *s, int node, const struct clu
 	struct sim_service v = { .generation = n->pg.generation };
 	v.facts.fault = n->volume_fails ? SERVICE_FAULT_VOLUME : SERVICE_FAULT_NONE;
 	v.facts.collation = n->other_collation && lead != node ? COLLATION_DIFFERS : COLLATION_FITS;
+	v.facts.checksum_failures = n->checksum_failures;
 	v.facts.own_address_fails = lead == node && n->address_lost;
 	v.facts.own_address_passed_ms = lead == node && !n->address_lost ? node_clock(s, node) : 0;
 	if (lead >= 0 && lead != node && unfit_counts_standby(&n->tags) &&
@@ -79,6 +80,7 @@ void service_describe_member(const struct sim_node *n, struct member *m)
 {
 	m->service = n->w.service.report;
 	m->collation_differs = n->w.service.facts.collation == COLLATION_DIFFERS;
+	m->checksum_failures = n->w.service.facts.checksum_failures;
 	if (n->w.service.cannot_reach)
 		sim_put(m->cannot_reach, sizeof(m->cannot_reach),
 			sim_name(n->w.service.cannot_reach - 1));
@@ -90,6 +92,8 @@ void service_fault(struct sim *s, const struct sim_fault *f, bool begin)
 		s->nodes[f->hit].volume_fails = begin;
 	else if (f->kind == FAULT_OTHER_COLLATION)
 		s->nodes[f->hit].other_collation = begin;
+	else if (f->kind == FAULT_CHECKSUM_FAILURES)
+		s->nodes[f->hit].checksum_failures = begin;
 	else
 		s->nodes[f->hit].address_lost = begin;
 }

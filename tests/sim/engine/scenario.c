@@ -280,7 +280,8 @@ void scenario_apply(struct sim *s, const struct sim_scenario *sc)
 	for (unsigned i = 0; i < sc->fault_count; i++)
 		s->cfg.service_checks |= sc->faults[i].kind == FAULT_VOLUME_FAILS ||
 					 sc->faults[i].kind == FAULT_ADDRESS_LOST ||
-					 sc->faults[i].kind == FAULT_OTHER_COLLATION;
+					 sc->faults[i].kind == FAULT_OTHER_COLLATION ||
+					 sc->faults[i].kind == FAULT_CHECKSUM_FAILURES;
 }
 
 static void judge_vip(struct sim *s, const struct sim_scenario *sc)

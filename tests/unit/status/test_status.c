@@ -51,6 +51,8 @@ static const struct row {
 		.level = "warning" },
 	{ "a replica that is being cloned", "a", LEADER(""), REPLICA(9000000, ""),
 		IN_STATE("creating replica"), .level = "warning" },
+	{ "a former leader whose key is outdated", "a", LEADER(""), REPLICA(9000000, ""),
+		"{\"state\":\"stopped\"" CONDITION("leader_down") "}", .level = "warning" },
 	{ "a replica that reads the archive", "a", LEADER(""), REPLICA(9000000, ""), ARCHIVE(""),
 		.level = "warning" },
 	{ "and is meant to", "a", LEADER(""), REPLICA(9000000, ""),
