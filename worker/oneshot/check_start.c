@@ -206,10 +206,12 @@ static void check_unit(struct check *c)
 	const char *last = strrchr(buf_str(&output), '\n');
 	utf8_copy(state, sizeof(state), last != NULL ? last + 1 : buf_str(&output));
 	snprintf(action, sizeof(action), "Run systemctl enable %s.", unit);
+	/* Any other service may only have run a script that started the agent. */
+	bool own = strstr(unit, "pgregent") != NULL || strstr(unit, "patroni") != NULL;
 	if (rc != ERR_OK && rc != ERR_STATE)
 		found(c, NULL, "could not ask whether %s is enabled: %s", unit, err.text);
 	else if (!str_among(state, started))
-		found(c, action, "the unit %s is not enabled (%s)", unit, state);
+		found(c, own ? action : NULL, "the unit %s is not enabled (%s)", unit, state);
 }
 
 /* ---- PostgreSQL ---- */

@@ -3,10 +3,15 @@ import contextlib
 import os
 import re
 import shutil
+import time
+
+import pytest
 
 from basics.pki import pki  # noqa: F401
 from basics.util import give_to_pg_user, pg_bin, run_pg, wait_until
 from members.incidents import BOUND, POLL_S, aside, connect, edit_file, frozen, pid_of, reconfigure, settings, start, stop
+
+without_systemd = pytest.mark.skipif(os.path.exists("/run/systemd/system"), reason="with systemd, Reboot needs an agent that is a service")
 
 
 def reboot(op):
@@ -34,6 +39,7 @@ def changed(path, text, mode="a"):
         f.write(before)
 
 
+@without_systemd
 def test_no_reboot_of_a_node_that_would_not_come_back(make, pki, work):  # noqa: F811
     key, certificate = (shutil.copy(pki + "/server" + suffix, work) for suffix in (".key", ".crt"))
     os.chmod(key, 0o600)
@@ -64,11 +70,24 @@ def test_no_reboot_of_a_node_that_would_not_come_back(make, pki, work):  # noqa:
 
     may_reboot(op)
     program = n1.dir + "/postgres"
-    os.symlink(pg_bin("postgres"), program)
+    n1.put("postgres", f'#!/bin/sh\necho "$@" >>{n1.dir}/calls\nexec {pg_bin("postgres")} "$@"\n')
+    os.chmod(program, 0o755)
     edit_file(n1, "  bin_dir: " + os.path.dirname(pg_bin("postgres")), "  bin_dir: " + n1.dir)
     refuses_reboot(op, "no: n1 may not come back: its configuration file has changes .* reload")
     op.ok("reload", "--force", "it", "n1")
     may_reboot(op)
+
+    # The check runs programs only when a file has changed, however often it is asked.
+    def checks():
+        with open(n1.dir + "/calls") as f:
+            return f.read().count("-C shared_buffers")
+
+    def idles():
+        before, until = checks(), time.monotonic() + 7 * c.dcs["loop_wait"]
+        while time.monotonic() < until:
+            reboot(op)
+        return checks() == before > 0
+    wait_until(idles, BOUND, "the check is not repeated")
     os.unlink(program)
     op.finds("would_not_start", n1, f"the program {program} is missing", "Install")
     refuses_reboot(op, "no: n1 would not come back: the program")
@@ -82,6 +101,7 @@ def test_no_reboot_of_a_node_that_would_not_come_back(make, pki, work):  # noqa:
     op.all_clear()
 
 
+@without_systemd
 def test_neither_writes_nor_reboot_is_yes_while_a_commit_waits(make):
     c, op = start(make, 3, synchronous_mode="quorum")
     n0, n1, n2 = c.members

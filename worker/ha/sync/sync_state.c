@@ -415,10 +415,12 @@ static void take(
 		if (limit > 0 && max_lsn > c->lsn && max_lsn - c->lsn > (uint64_t)limit)
 			continue;
 		bool priority = s->sync == SYNC_PRIORITY;
-		/* In a quorum it could be the only standby with a commit, and then must lead. */
-		bool yields = c->member->checksum_failures && !list[0].member->checksum_failures;
-		if ((priority || yields || member_is_never_elected(c->member)) &&
+		/* In a quorum it could be the only standby with a commit, and must then lead
+		 * (X310). */
+		if (c->member->checksum_failures && !list[0].member->checksum_failures &&
 			taken >= st->max_n)
+			continue;
+		if ((priority || member_is_never_elected(c->member)) && taken >= st->max_n)
 			continue;
 		int bit = name_bit(st, c->member->name);
 		INVARIANT(bit >= 0);
