@@ -15,7 +15,7 @@ case ${1:-} in
 	packages=("${build[@]}" "${demo[@]}" libcmocka-dev libfuse3-dev pgbackrest
 		etcd-client python3 python3-pytest python3-pytest-xdist python3-psycopg2
 		python3-yaml python3-urllib3 python3-dateutil python3-prettytable python3-click python3-psutil python3-dnspython python3-etcd
-		libcap2-bin clang-format cppcheck shellcheck python3-flake8 groff-base iproute2 nftables ca-certificates
+		libcap2-bin clang-format cppcheck shellcheck python3-flake8 groff-base iproute2 nftables strace ca-certificates
 		e2fsprogs xfsprogs systemd)
 	;;
 *) packages=("$@") ;;

@@ -277,20 +277,22 @@ chaos-network: ## 500 network faults and power cuts on three hosts, on every DCS
 	@PGREGENT_BUILD=$(or $(PGREGENT_BUILD),$(CURDIR)/build/release) PYTHONDONTWRITEBYTECODE=1 tests/chaos/network_faults.py \
 		$(if $(STORE),--store $(STORE)) $(if $(MODE),--mode $(MODE)) $(if $(FAULTS),--faults $(FAULTS)) $(if $(SEED),--seed $(SEED)) \
 		$(if $(FAILSAFE),--failsafe $(FAILSAFE)) $(if $(KIND),--kind $(KIND)) $(if $(FIRST),--first $(FIRST)) $(if $(TTL),--ttl $(TTL)) \
-		$(if $(CLUSTERS),--jobs $(CLUSTERS)) $(if $(filter-out 0,$(VIP)),--vip) $(if $(FAST),--fast-failover $(FAST))
+		$(if $(CLUSTERS),--jobs $(CLUSTERS)) $(if $(filter-out 0,$(VIP)),--vip) $(if $(FAST),--fast-failover $(FAST)) $(if $(BUSY),--busy $(BUSY))
 # Needs root. tests/life/README.md describes it. A given PGREGENT_BUILD is used as it is.
 LIFE_NEEDS := $(patsubst %,$(DEBS)/%.ready,pg13 pg17 pg18 pgbackrest-newest seaweedfs) $(SERVERS)-servers
 LIFE_NEEDS += $(if $(FAST),$(patsubst %,build/module/%/pgregent_commits.so,15 17 18))
-run_life = PGREGENT_BUILD=$(1) tests/life/run.py $(if $(JOBS),--jobs $(JOBS)) $(if $(TTL),--ttl $(TTL)) $(if $(V),--verbose) $(if $(FAST),--fast-failover $(FAST)) $(if $(VIP),--vip)
-life: deps-install ## random commands and faults on a cluster of pgregent init; as root; SEED=n LIVES=30 STEPS=30 SITES=2 V=1
+run_life = PGREGENT_BUILD=$(1) tests/life/run.py $(if $(JOBS),--jobs $(JOBS)) $(if $(TTL),--ttl $(TTL)) $(if $(V),--verbose) $(if $(FAST),--fast-failover $(FAST)) $(if $(VIP),--vip) \
+	$(if $(BUSY),--busy $(BUSY))
+life: deps-install ## random commands and faults on a cluster of pgregent init; as root; SEED=n LIVES=30 STEPS=30 SITES=2 BUSY=1 V=1
 	@$(MAKE) --no-print-directory SAN=0 $(if $(PGREGENT_BUILD),,all) $(LIFE_NEEDS)
 	@$(call run_life,$(or $(PGREGENT_BUILD),$(CURDIR)/build/release)) $(if $(SEED),--seed $(SEED)) $(if $(LIVES),--lives $(LIVES)) $(if $(STEPS),--steps $(STEPS)) \
 		$(if $(SITES),--sites $(SITES))
 life-regressions: deps-install ## fixed lives that must fail on a release, and pass on this tree; as root
-	@$(MAKE) --no-print-directory SAN=0 all $(LIFE_NEEDS) build/released/2c97f47.ready build/released/3bb1fa84.ready
+	@$(MAKE) --no-print-directory SAN=0 all $(LIFE_NEEDS) build/released/2c97f47.ready build/released/3bb1fa84.ready build/released/0e334254.ready
 	@$(call run_life,$(CURDIR)/build/released/2c97f47/build/release) --script regressions --must-fail
 	@$(call run_life,$(CURDIR)/build/released/3bb1fa84/build/release) --script site-regressions --must-fail
-	@$(call run_life,$(CURDIR)/build/release) --script regressions site-regressions
+	@$(call run_life,$(CURDIR)/build/released/0e334254/build/release) --script commit-regressions --must-fail
+	@$(call run_life,$(CURDIR)/build/release) --script regressions site-regressions commit-regressions
 .PHONY: life life-regressions
 vm-test: deps-install ## one node in QEMU, with systemd and a watchdog device that resets it; as root
 	@tests/deps-install.sh qemu-system-x86 systemd

@@ -29,20 +29,22 @@ NOTABLE_DELAY_S = 0.5
 
 
 def title(setup: Setup) -> str:
-    return f"{setup.store}{', failsafe' if setup.failsafe else ''} {setup.mode}"
+    return f"{setup.store}{', failsafe' if setup.failsafe else ''} {setup.mode}{', busy' * setup.busy}"
 
 
 def plan(stores: list[str], modes: list[str], count: int, seed: int, lease: int, failsafe: str = "", kinds: Iterable[str] = (),
-         first: int = 1, vip: bool = False, fast_failover: str = "") -> list[Setup]:
-    """One cluster for each DCS and mode, with equal shares of the faults. Every second one has failsafe_mode, unless that is given."""
+         first: int = 1, vip: bool = False, fast_failover: str = "", busy: int | None = 0) -> list[Setup]:
+    """One cluster for each DCS and mode, with equal shares of the faults. Every second one has failsafe_mode, unless that is given.
+    With `busy` None, the seed gives a third of the clusters a busy database."""
     pairs = [(store, mode) for mode in modes for store in stores]
     served = random.Random(seed).sample(pairs, count % len(pairs))
     setups = []
     for store, mode in pairs:
         share = count // len(pairs) + ((store, mode) in served)
         on = failsafe == "on" if failsafe else (seed + list(dcs.KINDS).index(store) + list(MODES).index(mode)) % 2 == 1
+        is_busy = random.Random(f"busy {seed} {store} {mode}").random() < 1 / 3 if busy is None else bool(busy)
         if share:
-            setups.append(Setup(store, mode, on, lease, seed, list(kinds), first, first + share - 1, vip, fast_failover))
+            setups.append(Setup(store, mode, on, lease, seed, list(kinds), first, first + share - 1, vip, fast_failover, busy=is_busy))
     return setups
 
 
@@ -134,6 +136,7 @@ def describe(setup: Setup, r: Result) -> str:
     if r["findings"]:
         options = (" KIND=" + ",".join(setup.kinds) if setup.kinds else "") + (" VIP=1" if setup.vip else "")
         options += " FAST=" + setup.fast_failover if setup.fast_failover else ""
+        options += f" BUSY={setup.busy:d}"
         lines.append(f"  logs: {setup.logs}\n  again: make chaos-network STORE={setup.store} MODE={setup.mode} SEED={setup.seed} "
                      f"FAILSAFE={'on' if setup.failsafe else 'off'} TTL={setup.lease}{options} FIRST={r['number']} FAULTS=1")
     return "\n".join(lines)
@@ -148,15 +151,16 @@ def table(results: list[tuple[Setup, Result]]) -> str:
             return f"{max(r[key] for r in among):.1f} s" if among else "-"
         thawed = f" ({total('after_thaw')} commits after a freeze)" if total("after_thaw") else ""
         over = sum(f["kind"] == "stall" and not f["overload"] for r in rs for f in r["findings"])
-        cells = (store, mode, ttl, len(rs), f"{total('split_s'):.1f}{thawed}", f"{total('lost')} of {total('commits')}", total("unhealed"),
-                 total("wrong_health"), worst("stall_s", [r for r in rs if not r["elected"]]), worst("stall_s", [r for r in rs if r["elected"]]),
-                 over, worst("delay_s", rs))
+        cells = (store, mode, ttl, len(rs), f"{total('split_s'):.1f}{thawed}", f"{total('lost')} of {total('commits')}",
+                 f"{total('probes_waited')} of {total('probes')}", total("unhealed"), total("wrong_health"),
+                 worst("stall_s", [r for r in rs if not r["elected"]]), worst("stall_s", [r for r in rs if r["elected"]]), over, worst("delay_s", rs))
         return "| " + " | ".join(map(str, cells)) + " |"
     groups: dict[tuple[str, str, str], list[Result]] = {}
     for setup, result in results:
         groups.setdefault((setup.store + (", failsafe" if setup.failsafe else ""), setup.mode, str(setup.ttl)), []).append(result)
-    return "\n".join(["| DCS | mode | ttl | faults | seconds of two writers | acknowledged values lost | failures to heal | wrong /primary | "
-                      "worst stall | with a DCS election | stalls over the bound | worst scheduling delay |", "| --- | --- |" + " ---: |" * 10,
+    return "\n".join(["| DCS | mode | ttl | faults | seconds of two writers | acknowledged values lost | probes that waited | failures to heal | "
+                      "wrong /primary | worst stall | with a DCS election | stalls over the bound | worst scheduling delay |",
+                      "| --- | --- |" + " ---: |" * 11,
                       *(row(*key, rs) for key, rs in sorted(groups.items())), row("all", "", "", [r for _, r in results])])
 
 
@@ -196,6 +200,7 @@ def arguments() -> argparse.Namespace:
     p.add_argument("--ttl", type=number(4, 60), help="Consul gets twice as much; default: 6, and 8 with --vip")
     p.add_argument("--vip", action="store_true", help="with a virtual IP, its verdicts, and the faults " + ",".join(faults.WITH_VIP))
     p.add_argument("--fast-failover", default="", metavar="TIME", help="with that short lease, and a reader and a local writer on each host")
+    p.add_argument("--busy", type=number(0, 1), help="with a busy database, or without; default: in a third of the clusters")
     p.add_argument("--jobs", type=number(1, 64), default=6, help="clusters at a time; default: 6")
     p.add_argument("--keep", action="store_true", help="also keep the logs of clusters without findings")
     p.add_argument("--cluster", help=argparse.SUPPRESS)
@@ -223,7 +228,8 @@ def main() -> int:
     os.chmod(run.base, 0o755)
     print(f"seed {a.seed}, {a.faults} faults, logs in {run.base}", flush=True)
     try:
-        run.all(plan(a.store, a.mode, a.faults, a.seed, a.ttl or (8 if a.vip else 6), a.failsafe, a.kind, a.first, a.vip, a.fast_failover), a.jobs)
+        run.all(plan(a.store, a.mode, a.faults, a.seed, a.ttl or (8 if a.vip else 6), a.failsafe, a.kind, a.first, a.vip, a.fast_failover,
+                     a.busy), a.jobs)
     except KeyboardInterrupt:
         print("interrupted")
     if not os.listdir(run.base):

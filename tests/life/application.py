@@ -10,6 +10,7 @@ import psycopg2
 import psycopg2.extensions as pq
 
 from life.ledger import FIRST_ROWS, MODULUS, Ledger, Transaction
+from failures.commit_probe import Connection
 from namespaces.machines import PASSWORD
 
 DATABASE, TEMPLATE = "app", "app_template"
@@ -75,11 +76,15 @@ def statements(t: Transaction) -> str:
     return f"INSERT INTO journal VALUES ({n}, {t.parent}); {changes}{large}"
 
 
-def transact(session: Session, ledger: Ledger, tables: tuple[str, ...], large_objects: bool) -> None:
+def begin(session: Session | Connection, database: str, ledger: Ledger, tables: tuple[str, ...], large_objects: bool) -> Transaction:
     ((parent, major),) = session.rows("BEGIN; LOCK journal IN EXCLUSIVE MODE; "
                                       "SELECT coalesce(max(n), 0), current_setting('server_version_num')::int / 10000 FROM journal")
-    ledger.observe(session.database, parent, major, time.time())
-    t = ledger.begin(session.database, parent, tables, large_objects, time.time())
+    ledger.observe(database, parent, major, time.time())
+    return ledger.begin(database, parent, tables, large_objects, time.time())
+
+
+def transact(session: Session, ledger: Ledger, tables: tuple[str, ...], large_objects: bool) -> None:
+    t = begin(session, session.database, ledger, tables, large_objects)
     del session.conn.notices[:]
     session.rows(statements(t) + "COMMIT")
     # PostgreSQL warns of a commit whose wait for a standby was cancelled. That is no acknowledgement.
@@ -90,8 +95,11 @@ def transact(session: Session, ledger: Ledger, tables: tuple[str, ...], large_ob
 class Writer(threading.Thread):
     """It writes only to `hot`. Full-page images of a table that is written all the time would repair the damage that the judge looks for."""
 
-    def __init__(self, ledger: Ledger, addresses: Callable[[], list[str]], claims_writes: Callable[[], bool], large_objects: bool) -> None:
+    def __init__(self, ledger: Ledger, addresses: Callable[[], list[str]], claims_writes: Callable[[], bool], large_objects: bool,
+                 port: int = POOLER, pause_s: float = 0.25) -> None:
         super().__init__(daemon=True)
+        self.port, self.pause_s = port, pause_s
+        self.other_turns: list[threading.RLock] = []  # of clients that pause together with this one
         self.ledger, self.addresses, self.large_objects = ledger, addresses, large_objects
         self.claims_writes, self.false_claim = claims_writes, ""
         self.failing_since: float | None = None
@@ -99,7 +107,7 @@ class Writer(threading.Thread):
 
     def run(self) -> None:
         bounds.seconds = 5
-        while not self.stopping.wait(0.25):
+        while not self.stopping.wait(self.pause_s):
             with self.turn:
                 self.write_once()
                 if self.failing_since is not None and time.monotonic() - self.failing_since > FALSE_CLAIM_S:
@@ -117,7 +125,7 @@ class Writer(threading.Thread):
         """Returns the error."""
         try:
             if self.session is None and (addresses := self.addresses()):
-                self.session = Session(random.choice(addresses), DATABASE, POOLER, "app")
+                self.session = Session(random.choice(addresses), DATABASE, self.port, "app")
             if self.session is not None:
                 transact(self.session, self.ledger, ("hot",), self.large_objects)
                 self.failing_since = None
@@ -134,11 +142,12 @@ class Writer(threading.Thread):
 
     @contextlib.contextmanager
     def paused(self) -> Iterator[None]:
-        with self.turn:
+        with contextlib.ExitStack() as stack:
+            for turn in [self.turn] + self.other_turns:
+                stack.enter_context(turn)
             yield
 
     def stop(self) -> None:
         self.stopping.set()
         if self.is_alive():
             self.join(60)
-        pq.set_wait_callback(None)

@@ -7,13 +7,13 @@ import random
 import re
 import shlex
 import shutil
-import subprocess
 from dataclasses import dataclass
 
 import psycopg2
+import psycopg2.extensions
 import yaml
 
-from life import application, disks
+from life import application, background, disks
 from life.application import DATABASE, TEMPLATE, Session, Writer
 from life.hosts import Host, Transcript
 from life.ledger import EMPTY, Ledger, Loss, Violation
@@ -22,6 +22,9 @@ from life.subscriber import Subscriber
 from life.variation import Variation
 from namespaces.machines import CONFIG, PASSWORD, token_in
 from namespaces.own_network import ip, own_network
+from failures import commit_probe
+from failures.busy_database import BusyDatabase
+from failures.wal_network import WalNetwork
 from features import commit_module
 from features.one_address import VIP
 from features.pg_upgrade_rig import programs_of
@@ -44,14 +47,17 @@ class Switch:
 
 
 class Site:
-    def __init__(self, base: str, variation: Variation, rng: random.Random, ttl: int, echo: bool) -> None:
-        self.base, self.variation, self.rng, self.ttl = base, variation, rng, ttl
+    def __init__(self, base: str, variation: Variation, seed: int, rng: random.Random, ttl: int, echo: bool) -> None:
+        self.base, self.variation, self.seed, self.rng, self.ttl = base, variation, seed, rng, ttl
         self.transcript, self.ledger, self.stack = Transcript(base + "/transcript.txt", echo), Ledger(), contextlib.ExitStack()
         self.counts: collections.Counter[tuple[str, str]] = collections.Counter()
         self.machines: list[Host] = []  # all that the life has had
         self.disks_obstacle, self.step = disks.obstacle(variation.file_system), 0
         self.subscriber: Subscriber | None = None
         self.writer = Writer(self.ledger, self.addresses, lambda: self.claims("writes"), variation.large_objects)
+        self.cluster = background.Cluster(self)
+        self.prober: commit_probe.Prober | None = None
+        self.busy: BusyDatabase | None = None
         self.new_cluster("main", variation.nodes, VIP, variation.majors[0])
 
     def new_cluster(self, name: str, size: int, vip: str, major: int) -> None:
@@ -67,6 +73,7 @@ class Site:
         self.switches: list[Switch] = []
         self.undo_offered = self.repository_lost = self.may_have_gap = False
         self.work_mem: set[str] = {"4MB"}
+        self.strict, self.asynchronous, self.ttl_in_effect = False, False, self.ttl
 
     def other_site(self, name: str, size: int, vip: str) -> "Site":
         """It has no machines yet. The ledger, the application, the transcript and the repository are those of this site."""
@@ -78,8 +85,25 @@ class Site:
         return self
 
     def __exit__(self, *_) -> None:
+        self.stop_background()
         self.writer.stop()
+        psycopg2.extensions.set_wait_callback(None)
         self.stack.close()
+
+    def stop_background(self) -> None:
+        for each in filter(None, (self.busy, self.prober)):
+            each.stop()
+
+    def end_background(self) -> None:
+        """Adds the probes and the episodes of the busy database to the table."""
+        self.stop_background()
+        if self.prober and self.busy:
+            self.counts.update({(f"probe {occasion}: {outcome}", "done"): n for (occasion, outcome), n in self.prober.counts.items()})
+            self.counts.update({("busy: " + episode, "done"): n for episode, n in self.busy.counts.items()})
+
+    def probes(self) -> int:
+        """Those that had a verdict."""
+        return sum(n for (_, outcome), n in self.prober.counts.items() if outcome != commit_probe.UNDECIDED) if self.prober else 0
 
     def data_nodes(self) -> list[Host]:
         """Those that have power."""
@@ -128,10 +152,8 @@ class Site:
         return wait_until(listed, SETUP_BOUND, "pgregent nodes responds", 1)
 
     def claims(self, question: str) -> bool:
-        """Whether `status` on some node says yes. The machine may lose its power meanwhile."""
-        with contextlib.suppress(IndexError, KeyError, ValueError, subprocess.TimeoutExpired):
-            return json.loads(self.data_nodes()[0].run("pgregentctl", "status", "--format", "json").stdout)["health"][question]["ok"] is True
-        return False
+        """Whether `status` on some node says yes."""
+        return any(host.health().get(question, {}).get("ok") is True for host in self.data_nodes()[:1])
 
     def recoverable(self) -> list[dict] | None:
         done = self.leader.run("pgregentctl", "backup", "list", "--format", "json")
@@ -205,6 +227,10 @@ class Site:
         ip("link", "add", "name", "switch", "address", "02:78:00:00:00:fe", "type", "bridge")
         ip("address", "add", BRIDGE + "/24", "dev", "switch")
         ip("link", "set", "dev", "switch", "up")
+        self.network = WalNetwork()
+        self.prober = commit_probe.Prober(self.cluster, self.network)
+        self.busy = BusyDatabase(self.cluster.servers, self.cluster.leader, self.network, str(self.seed), self.transcript.aside)
+        self.writer.other_turns.append(self.prober.turn)
         self.repository = (Bucket if self.variation.s3 else Directory)(self.base, self.transcript)
         self.stack.callback(self.repository.close)
         self.leader = first = self.new_machine()
@@ -228,11 +254,21 @@ class Site:
                     raise Violation(f"after the adoption, the unlogged table has {count} of {application.UNLOGGED_ROWS} rows")
         self.configure()
         self.add_other_nodes()
+        if self.variation.witness:
+            self.expect_quorum_commit()
         if self.variation.subscriber:
             self.subscriber = Subscriber(self.new_machine())
         self.ledger.sent(DATABASE, EMPTY, 0)
         self.ledger.acknowledge(DATABASE, EMPTY, 0)
         self.writer.start()
+        if self.variation.probes:
+            self.prober.start()
+
+    def expect_quorum_commit(self) -> None:
+        try:
+            wait_until(lambda: (keys := self.cluster.keys()) and keys.synchronous, SETUP_BOUND, "synchronous_mode is set", 0.5)
+        except AssertionError as e:
+            raise Violation(f"a new cluster of two data nodes and a witness has not become synchronous: {e}") from None
 
     def start_first_node(self, first: Host) -> None:
         # The timings keep the proportions that init gives them.
@@ -277,7 +313,8 @@ class Site:
     def configure(self) -> None:
         rules = yaml.safe_load(self.leader.look("show-config"))["postgresql"]["pg_hba"]
         # With asynchronous replication any failover may lose commits, and the ledger could prove little.
-        changes = ["-s", "synchronous_mode=quorum", "-s", "postgresql.pg_hba=" + json.dumps([BANNED_RULE] + rules)]
+        changes = ["-s", "synchronous_mode=quorum"] * (not self.variation.witness)
+        changes += ["-s", "postgresql.pg_hba=" + json.dumps([BANNED_RULE] + rules)]
         if self.variation.wal_volume:
             changes += ["-s", f"postgresql.basebackup=[checkpoint: fast, waldir: {WAL_VOLUME}/wal]"]
         self.leader.must("pgregentctl", "edit-config", "--force", "--quiet", *changes)

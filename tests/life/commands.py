@@ -253,7 +253,7 @@ def next_major(site: Site) -> int | None:
 def pg_upgrade(site: Site, keep: str | None = None, check: bool = False) -> Order | None:
     if (to := next_major(site)) is None:
         return None
-    keep = keep or site.rng.choice([h.name for h in site.standbys()] * 3 + ["none"])
+    keep = keep or site.rng.choice([h.name for h in site.standbys() if not site.strict or len(site.standbys()) > 1] * 3 + ["none"])
     possible = site.undisturbed() and not site.upgrade_open and not site.has_fixed_data_directory() and site.variation.can_back_up(to) and \
         not site.variation.subscriber and "restore_keeps_old_data" not in site.leader.look("status")
 

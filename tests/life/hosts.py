@@ -1,5 +1,6 @@
 """The machines of a life, the commands that are typed on them, and the transcript with which a person can repeat those."""
 import contextlib
+import json
 import os
 import re
 import shlex
@@ -33,6 +34,11 @@ class Transcript:
 
     def note(self, text: str) -> None:
         self.add(f"# {time.strftime('%H:%M:%S')} {text}")
+
+    def aside(self, text: str) -> None:
+        """What the busy database does. It is no line of a step, and a failed life does not print it."""
+        with open(self.path, "a") as f:
+            print(f"#     ({time.strftime('%H:%M:%S')} {text})", file=f)
 
     def output(self, text: str) -> None:
         for line in text.splitlines():
@@ -176,6 +182,16 @@ class Host(Machine):
         done = self.run("pgregentctl", *words)
         return done.stdout + done.stderr
 
+    def health(self) -> dict:
+        """The answers of `status`, or none. The machine may lose its power meanwhile."""
+        with contextlib.suppress(KeyError, ValueError, subprocess.TimeoutExpired):
+            return json.loads(self.run("pgregentctl", "status", "--format", "json").stdout)["health"]
+        return {}
+
+    def processes(self) -> set[int]:
+        """Those of the agent, with PostgreSQL's."""
+        return descendants(self.agent.pid) | descendants(self.init) if self.up and self.agent and self.agent.returncode is None else set()
+
     def start_agent(self) -> None:
         argv = ("pgregent", "--witness", WITNESS_CONFIG) if self.witness else ("pgregent", CONFIG)
         self.transcript.add(f"{self.name}# {shlex.join(argv)} &")
@@ -184,6 +200,14 @@ class Host(Machine):
 
     def cut(self) -> None:
         self.transcript.note(f"{self.name} loses power")
+        with self.disks.losing_unsynced_data():
+            self.power_off()
+
+    def shut_down(self) -> None:
+        """After the agent has exited."""
+        self.transcript.note(f"{self.name} shuts down")
+        for path in self.disks.mounted:
+            self.ok("sync", "-f", path)
         with self.disks.losing_unsynced_data():
             self.power_off()
 

@@ -83,10 +83,10 @@ class Judge:
 
     def check(self, unlogged_kept_on: Host | None) -> None:
         site = self.site
-        if site.writer.false_claim:
-            raise Violation(site.writer.false_claim)
+        self.check_background()
         self.keep_agents_running()
         self.check_roles()
+        self.keep_strict_with_a_standby()
         self.check_no_operation_runs()
         with site.writer.paused():
             databases = self.check_data()
@@ -95,6 +95,16 @@ class Judge:
             self.check_subscriber()
         self.check_settings()
         self.check_archive()
+        self.check_background()
+
+    def check_background(self) -> None:
+        site = self.site
+        if error := site.prober.error or site.busy.error:
+            raise RuntimeError("a thread of the test has failed: " + error)
+        for _, text in site.prober.violations:
+            raise Violation(text)
+        if site.writer.false_claim:
+            raise Violation(site.writer.false_claim)
 
     # ---- what a DBA does ----
 
@@ -120,6 +130,22 @@ class Judge:
                     raise Violation(f"the agent of {host.name} exits with status {host.agent.returncode}: {host.logged()[-600:]}")
                 self.site.counts["agent exits by itself", "done"] += 1
                 host.start_agent()
+
+    def keep_strict_with_a_standby(self) -> None:
+        """Without a standby no commit would return. Strict mode applies only from the leader's next HA cycle on, so it is turned on
+        when commits wait anyway."""
+        site = self.site
+        if not site.variation.strict:
+            return
+        if not (keys := site.cluster.keys()):
+            raise NotYet("the DCS does not respond")
+        site.strict = bool(site.standbys()) and not site.asynchronous
+        if keys.strict == site.strict:
+            return
+        if site.strict and not keys.standbys_of(site.leader.name):
+            raise NotYet("/sync names no standby")
+        site.leader.type("pgregentctl", "edit-config", "--force", "--quiet", "-s", "synchronous_mode_strict=" + ("on" if site.strict else "off"))
+        raise NotYet("synchronous_mode_strict has to change")
 
     def follow_advice(self) -> None:
         site = self.site

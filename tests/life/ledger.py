@@ -69,7 +69,8 @@ class Ledger:
         return self.heads_between(database, time, time)
 
     def possible(self, database: str) -> set[int]:
-        return {h.number for h in self.heads[database] if h.until == math.inf}
+        with self.lock:
+            return {h.number for h in self.heads[database] if h.until == math.inf}
 
     def sent(self, database: str, number: int, time: float) -> None:
         with self.lock:
@@ -83,7 +84,10 @@ class Ledger:
             return self.transactions[number]
 
     def only(self, database: str, number: int, time: float) -> None:
-        for h in self.heads[database]:
+        """Another client may have sent the next transaction already, so only earlier heads end."""
+        heads = self.heads[database]
+        last = next(i for i in reversed(range(len(heads))) if heads[i].number == number)
+        for h in heads[:last]:
             if h.until == math.inf and h.number != number:
                 h.until = time
 

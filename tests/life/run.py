@@ -51,11 +51,13 @@ def live(seed: int, script: str | None, options: argparse.Namespace) -> Result:
     name, began, rng = script or f"seed {seed}", time.monotonic(), random.Random(seed)
     base = tempfile.mkdtemp(prefix=f"life-{script or seed}.", dir=options.dir)
     os.chmod(base, 0o755)
-    variation, steps = SCRIPTS[script] if script else (Variation.of(rng), [(step, {}) for step in options.do or [None] * options.steps])
+    variation, steps = SCRIPTS[script] if script else (Variation.of(rng).with_load(seed),
+                                                       [(step, {}) for step in options.do or [None] * options.steps])
     variation = variation.with_both_options(options.fast_failover) if options.fast_failover else variation
     variation.one_address = options.vip
+    variation.busy = variation.busy if options.busy is None else bool(options.busy)
     variation = variation.with_second_site(rng) if options.sites == 2 and not script else variation
-    with Site(base, variation, rng, options.ttl, options.verbose) as site:
+    with Site(base, variation, seed, rng, options.ttl, options.verbose) as site:
         result, life = Result(name, "", site.counts), (TwoSites if variation.second_site_nodes else Life)(site)
         try:
             life.begin()
@@ -66,14 +68,16 @@ def live(seed: int, script: str | None, options: argparse.Namespace) -> Result:
             result.violation = str(e)
         except Exception:
             result.error = traceback.format_exc()
+        site.end_background()
         if problem := result.violation or result.error:
             for each in life.sites():
                 describe_state(each)
             site.transcript.note(f"FAILED in step {life.sites()[0].step}: {problem}")
-    result.summary = f"{life.sites()[0].step} steps, {site.ledger.acknowledged} commits, {time.monotonic() - began:.0f} s; {variation}"
+    result.summary = f"{life.sites()[0].step} steps, {site.ledger.acknowledged} commits, {site.probes()} probes, " \
+                     f"{time.monotonic() - began:.0f} s; {variation}"
     if site.disks_obstacle:
         result.summary += f"; WARNING: power cuts lost no data, because {site.disks_obstacle}"
-    if problem:
+    if problem or options.must_fail:
         commands = "\n".join(line for line in site.transcript.text().splitlines() if not line.startswith("#     "))
         result.summary += f"\n{commands}\nThe output of each command, and the logs: {base}"
         for host in site.machines if not options.keep else ():
@@ -113,9 +117,9 @@ def results_of(lives: list[tuple[int, str | None]], options: argparse.Namespace)
 
 
 def print_counts(counts: collections.Counter) -> None:
-    print(f"\n{'step':36}" + "".join(f"{outcome:>13}" for outcome in OUTCOMES))
+    print(f"\n{'step':52}" + "".join(f"{outcome:>13}" for outcome in OUTCOMES))
     for name in sorted({name for name, _ in counts}):
-        print(f"{name:36}" + "".join(f"{counts[name, outcome] or '':>13}" for outcome in OUTCOMES))
+        print(f"{name:52}" + "".join(f"{counts[name, outcome] or '':>13}" for outcome in OUTCOMES))
 
 
 def parse() -> argparse.Namespace:
@@ -130,6 +134,7 @@ def parse() -> argparse.Namespace:
     parser.add_argument("--ttl", type=int, default=12)
     parser.add_argument("--sites", type=int, choices=(1, 2), default=1, help="2: with a standby site")
     parser.add_argument("--vip", action="store_true", help="with the pooler and the virtual IP of init")
+    parser.add_argument("--busy", type=int, choices=(0, 1), help="with a busy database, or without; default: as the seed draws it")
     parser.add_argument("--fast-failover", metavar="TIME", help="with that short lease, and with protect_commits")
     parser.add_argument("--dir", default="/dev/shm" if shutil.disk_usage("/dev/shm").free > 8 << 30 else "/tmp")
     parser.add_argument("--keep", action="store_true", help="keep the disks of a failed life, not only its logs")

@@ -10,8 +10,8 @@ def script(*steps: str | tuple[str, dict], **variation) -> Script:
     return Variation(**variation), [(step, {}) if isinstance(step, str) else step for step in steps]
 
 
-SHORT = script("rolling_restart", "pg_upgrade", "pg_upgrade_finish", "restore", tablespace=True, unlogged=True, large_objects=True,
-               oldest_pgbackrest=True, majors=(13, servers.INSTALLED_MAJOR))
+SHORT = script("rolling_restart", "pg_upgrade", "pg_upgrade_finish", "restore", "probe", tablespace=True, unlogged=True,
+               large_objects=True, oldest_pgbackrest=True, majors=(13, servers.INSTALLED_MAJOR))
 KEEP_NODE3 = ("pg_upgrade", {"keep": "node3"})
 # These fail on 2c97f47.
 REGRESSIONS = {
@@ -35,9 +35,22 @@ SITE_REGRESSIONS = {
                                   **SMALL_SITES),
     "two_primaries": script(("primary_site_lost", {"how": "network"}), ("site_returns", {"prevails": True}), **SMALL_SITES),
 }
+# These fail on 0e334254.
+COMMIT_REGRESSIONS = {
+    "busy_checkpointer_at_promotion": script(("promotion_with_busy_checkpointer", {"how": "switchover"}), strict=True),
+    "busy_checkpointer_at_return": script("standbys_return_to_busy_checkpointer"),
+    "diverged_standby": script(*["former_leader_returns_early"] * 3, probes=True),
+    "bulk_load": script("power_cut_during_bulk_load"),
+    "asynchronous_stop": script(("agents_stop", {"who": "all", "asynchronous": True, "start": "leader late", "worst": True})),
+    "prompt_start": script(("agents_stop", {"who": "all", "asynchronous": False, "start": "prompt", "worst": True})),
+}
+ALONE = "acknowledged a commit that no standby has"
 # With --must-fail, any other violation of these lives is an error.
 EXPECTED_VIOLATIONS = {"subscriber_behind_at_exchange": "the subscriber has transaction", "stanza_of_the_standby_site": "database app went from",
-                       "stopped_site_starts": "although it could reach the promoted site", "two_primaries": "stops writing"}
+                       "stopped_site_starts": "although it could reach the promoted site", "two_primaries": "stops writing",
+                       "busy_checkpointer_at_promotion": ALONE, "busy_checkpointer_at_return": ALONE, "diverged_standby": ALONE,
+                       "bulk_load": '"Failover: yes", and there was none', "asynchronous_stop": "no loss was announced",
+                       "prompt_start": "after a clean stop and start"}
 SITES = script(("data_replaced", {"how": "restore"}), ("data_replaced", {"how": "upgrade"}), ("standby_site_lost", {"how": "power"}), "site_returns",
                ("primary_site_lost", {"how": "power"}), ("site_returns", {"cut_off": True, "prevails": False}), ("exchange", {"between": "blackout"}),
                "standby_site_replaced", **SMALL_SITES)
@@ -48,5 +61,5 @@ CUTS = script("cut_during_clone", "blackout", "cut_during_clone", ("power_cut", 
 REBOOTS = script(("reboot", {"leader": True}), ("reboot", {"leader": False}))
 MISTAKES = script(*mistakes.WEIGHTS)
 SCRIPTS = {"short": SHORT, "cuts": CUTS, "mistakes": MISTAKES, "stops": STOPS, "reboots": REBOOTS, "places": PLACES, "sites": SITES,
-           **REGRESSIONS, **SITE_REGRESSIONS}
-GROUPS = {"regressions": REGRESSIONS, "site-regressions": SITE_REGRESSIONS}
+           **REGRESSIONS, **SITE_REGRESSIONS, **COMMIT_REGRESSIONS}
+GROUPS = {"regressions": REGRESSIONS, "site-regressions": SITE_REGRESSIONS, "commit-regressions": COMMIT_REGRESSIONS}

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 
 import yaml
 
-from life import commands, mistakes, stray_client
+from life import commands, durability, mistakes, stray_client
 from life.application import DATABASE, Session
 from life.cluster_site import SETUP_BOUND, Site
 from life.hosts import Command, Host
@@ -32,10 +32,11 @@ SITE_WEIGHTS = {"exchange": 14, "primary_site_lost": 14, "standby_site_lost": 6,
 REPLACEMENTS = {"restore": ["restore", "restore_finish"], "latest": ["restore_latest", "restore_finish"],
                 "undo": ["restore", "restore_undo", "restore_finish"], "upgrade": ["pg_upgrade", "pg_upgrade_finish"],
                 "back": ["pg_upgrade", "pg_upgrade_back", "pg_upgrade_finish"]}
-# These either need a rebuild of the standby site, or edit the section `backup`, which a second site's files do not have.
+# These either need a rebuild of the standby site, or edit the section `backup`, which a second site's files do not have. Or they
+# give the standby site WAL that a failover discards.
 NOT_AT_PRIMARY_SITE = {name for names in REPLACEMENTS.values() for name in names} | {
     "dropped_database_restored", "all_machines_lost", "second_site", "standby_cluster_and_back", "repository_moved", "mistyped_retention",
-    "repository_emptied"}
+    "repository_emptied", *durability.WEIGHTS.keys() - {"promotion_with_busy_checkpointer"}}
 # A lost site could not find the other one afterwards.
 NOT_WHILE_A_SITE_IS_LOST = {"new_addresses", "majority_lost", "leave"}
 AT_STANDBY_SITE = {"switchover", "failover", "scheduled_restart", "restart", "rolling_restart", "reinit", "reload", "edit_config", "agent_upgrade",
@@ -60,6 +61,7 @@ class TwoSites:
         self.absence: Absence | None = None
         self.built = 1
         site.writer.addresses, site.writer.claims_writes = lambda: self.primary.addresses(), lambda: self.primary.claims("writes")
+        site.cluster.site = lambda: self.primary
 
     def sites(self) -> list[Site]:
         return [self.primary] + [self.standby] * bool(self.standby)
@@ -78,6 +80,8 @@ class TwoSites:
         self.primary.sql(stray_client.SCHEMA, DATABASE)
         self.judge.settle()
         self.build_standby_site()
+        if self.primary.variation.busy:
+            self.primary.busy.start()
 
     def step(self, name: str | None, /, **arguments) -> None:
         """The named step, or a random one that is possible now. A named step of one cluster runs at the primary site."""

@@ -25,6 +25,9 @@ class Variation:
     oldest_pgbackrest: bool = False
     protect_commits: bool = False
     one_address: bool = False  # init --pooler --vip, instead of a pooler section in each node's file
+    probes: bool = False  # in the background, that commits wait
+    busy: bool = False
+    strict: bool = False  # whenever the leader has a standby
     fast_failover: str = ""
     nodes: int = 3
     second_site_nodes: int = 0
@@ -44,6 +47,11 @@ class Variation:
             v.oldest_pgbackrest, v.majors = False, (servers.INSTALLED_MAJOR,) * v.oldest_pgbackrest + (servers.NEWEST_MAJOR,)
         return v
 
+    def with_load(self, seed: int) -> "Variation":
+        """These are drawn apart from the rest, so that a seed of an earlier version keeps its machines."""
+        rng = random.Random(f"load {seed}")
+        return replace(self, probes=True, busy=rng.random() < 0.5, strict=rng.random() < 0.35)
+
     def with_both_options(self, fast_failover: str) -> "Variation":
         """PostgreSQL 13 has no module for protect_commits."""
         return replace(self, fast_failover=fast_failover, protect_commits=self.majors[0] >= 14)
@@ -51,7 +59,7 @@ class Variation:
     def with_second_site(self, rng: random.Random) -> "Variation":
         """Each machine costs processor time, so the sites are small. A short lease needs three nodes."""
         nodes = 3 if self.fast_failover or self.witness else rng.choice([2, 3])
-        return replace(self, nodes=nodes, second_site_nodes=2, shared_repository=rng.random() < 0.6,
+        return replace(self, nodes=nodes, second_site_nodes=2, strict=False, shared_repository=rng.random() < 0.6,
                        subscriber=self.subscriber or rng.random() < 0.65)
 
     def path(self) -> list[str]:

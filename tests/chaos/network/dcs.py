@@ -1,6 +1,8 @@
 """Each kind of DCS with a server on each of three hosts, and Kubernetes with its control plane on a fourth host."""
+import base64
 import http.client
 import json
+import logging
 import socket
 import ssl
 from typing import Any
@@ -11,6 +13,8 @@ from dcs_servers import store_zookeeper
 from basics import util
 
 from .hosts import AS_POSTGRES, Host, make_directory, run
+
+KEYS = "/service/chaos/"
 
 
 def request(host: Host, port: int, path: str, body: Any = None, method: str = "", timeout: float = 1, tls: ssl.SSLContext | None = None,
@@ -39,6 +43,17 @@ def write(path: str, content: Any) -> str:
     return path
 
 
+class NoResponse(Exception):
+    pass
+
+
+def value_in(response: tuple[int, Any]) -> Any:
+    """None: the key does not exist."""
+    if response[0] not in (200, 404):
+        raise NoResponse
+    return response[1] if response[0] == 200 else None
+
+
 class Dcs:
     ports: tuple[int, ...] = ()  # for clients and for peers
 
@@ -62,6 +77,10 @@ class Dcs:
         raise NotImplementedError
 
     def leads(self, host: Host) -> bool:
+        raise NotImplementedError
+
+    def read(self, host: Host, key: str) -> str | None:
+        """The key "leader" or "sync" as a majority has it, or NoResponse."""
         raise NotImplementedError
 
     def leader(self) -> Host | None:
@@ -96,9 +115,18 @@ class Etcd3(Dcs):
         status, answer = self.ask(host, "/v3/maintenance/status", {})
         return status == 200 and answer.get("leader") == answer["header"]["member_id"]
 
+    def read(self, host: Host, key: str) -> str | None:
+        status, answer = self.ask(host, "/v3/kv/range", {"key": base64.b64encode((KEYS + key).encode()).decode()})
+        if status != 200:
+            raise NoResponse
+        return base64.b64decode(answer["kvs"][0].get("value", "")).decode() if "kvs" in answer else None
+
 
 class Etcd2(Etcd3):
     options = ["--pre-vote", "--enable-v2"]
+
+    def read(self, host: Host, key: str) -> str | None:
+        return (answer := value_in(self.ask(host, f"/v2/keys{KEYS}{key}?quorum=true", None))) and answer["node"]["value"]
 
 
 class Raft(Etcd3):
@@ -146,6 +174,9 @@ class Consul(Dcs):
     def leads(self, host: Host) -> bool:
         return request(host, 8500, "/v1/status/leader") == (200, f"{host.address}:8300")
 
+    def read(self, host: Host, key: str) -> str | None:
+        return (answer := value_in(request(host, 8500, f"/v1/kv{KEYS}{key}?consistent=1"))) and base64.b64decode(answer[0]["Value"] or "").decode()
+
     def whole(self) -> bool:
         gossip = (request(host, 8500, "/v1/agent/members") for host in self.servers)
         return super().whole() and all(status == 200 and [m["Status"] for m in members] == [1, 1, 1] for status, members in gossip)
@@ -157,6 +188,7 @@ class ZooKeeper(Dcs):
 
     def install(self, host: Host) -> None:
         store_zookeeper.available()
+        self.clients: dict[Host, Any] = {}
         data = make_directory(host.disk + "/zookeeper")
         write(data + "/myid", f"{host.number}\n")
         lines = ["tickTime=250", "initLimit=20", "syncLimit=8", f"dataDir={data}", "clientPort=2181", "admin.enableServer=false",
@@ -183,6 +215,24 @@ class ZooKeeper(Dcs):
 
     def leads(self, host: Host) -> bool:
         return "Mode: leader" in self.report(host)
+
+    def read(self, host: Host, key: str) -> str | None:
+        """A follower answers from its own copy, so it first has to catch up with the leader."""
+        if host not in self.clients:
+            logging.getLogger("kazoo").setLevel(logging.CRITICAL)
+            self.clients[host] = store_zookeeper.client(f"{host.address}:2181")
+            self.clients[host].start_async()
+        from kazoo.exceptions import KazooException, NoNodeError
+        client = self.clients[host]
+        if not client.connected:
+            raise NoResponse
+        try:
+            client.sync_async(KEYS + key).get(timeout=1)
+            return (client.get_async(KEYS + key).get(timeout=1)[0] or b"").decode()
+        except NoNodeError:
+            return None
+        except (KazooException, client.handler.timeout_exception):
+            raise NoResponse from None
 
 
 class Kubernetes(Dcs):
@@ -239,6 +289,11 @@ class Kubernetes(Dcs):
 
     def leads(self, host: Host) -> bool:
         return True
+
+    def read(self, host: Host, key: str) -> str | None:
+        answer = value_in(self.ask("/api/v1/namespaces/chaos/endpoints/chaos" + "-sync" * (key == "sync"), timeout=1))
+        annotations = answer["metadata"].get("annotations", {}) if answer else {}
+        return json.dumps(annotations) if key == "sync" else annotations.get("leader")
 
 
 KINDS: dict[str, type[Dcs]] = {"consul": Consul, "zookeeper": ZooKeeper, "kubernetes": Kubernetes, "raft": Raft, "etcd3": Etcd3, "etcd": Etcd2}

@@ -93,6 +93,7 @@ class Events:
     writes_claimed: list[Span] = field(default_factory=list)  # a request for the status that got "Writes: yes", with the host
     answers: list[Commit] = field(default_factory=list)  # reads and local commits that only a primary answers
     promise: Promise | None = None
+    did_not_wait: list[tuple[float, str]] = field(default_factory=list)  # what the commit probe has found, and when
     address: AddressEvents = field(default_factory=AddressEvents)
 
 
@@ -277,13 +278,14 @@ def judge_stalls(events: Events, bound_s: float, verdict: Verdict) -> None:
 
 
 def judge(events: Events, synchronous: bool, bound_s: float) -> Verdict:
-    """Overload never excuses split brain, two holders of the virtual IP, a lost commit or a failure to heal."""
+    """Overload never excuses split brain, two holders of the virtual IP, a commit that is lost or did not wait, or a failure to heal."""
     verdict = Verdict(delay_s=max((d.end - d.begin for d in events.delays), default=0.0))
     judge_split_brain(events, synchronous, verdict)
     judge_old_primary(events, verdict)
     if events.lost and (synchronous or len(terms(events.commits)) == 1):
         at = min((c.got for c in events.commits if c.value in events.lost), default=events.end)
         verdict.findings.append(Finding("lost commits", at, f"{len(events.lost)} acknowledged values are missing, first {events.lost[:5]}"))
+    verdict.findings += [Finding("commit did not wait", at, text) for at, text in events.did_not_wait[:1]]
     if events.unhealed:
         verdict.findings.append(Finding("not healed", events.end, events.unhealed))
     judge_health(events, verdict)

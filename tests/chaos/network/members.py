@@ -40,6 +40,7 @@ class Setup:
     vip: bool = False
     fast_failover: str = ""
     logs: str = ""
+    busy: bool = False
 
     @property
     def ttl(self) -> int:
@@ -95,6 +96,8 @@ class Cluster:
         s = self.setup
         dynamic = {"ttl": s.ttl, "loop_wait": max(1, s.lease // 4), "retry_timeout": s.lease // 3, "failsafe_mode": s.failsafe, **MODES[s.mode],
                    **({"fast_failover": s.fast_failover} if s.fast_failover else {}),
+                   # A bulk load exceeds the default, which rightly bars a failover in a cluster that init has not made.
+                   **({"maximum_lag_on_failover": 1 << 30} if s.busy else {}),
                    "postgresql": {"use_pg_rewind": True, "remove_data_directory_on_rewind_failure": True, "parameters": {"max_connections": 30}}}
         rest, postgres = f"{host.address}:{REST_PORT}", f"{host.address}:{PG_PORT}"
         return {"scope": "chaos", "name": host.name, s.store: self.dcs.section(host), "restapi": {"listen": rest, "connect_address": rest},

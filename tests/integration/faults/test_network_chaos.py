@@ -21,6 +21,7 @@ def test_isolation_and_power_cut_of_the_leader(work):
     assert not run.errors
     assert [f for r in results for f in r["findings"] if f["kind"] != "stall" and not f["overload"]] == []
     assert [r["text"].split(" n")[0] for r in results] == ["isolation of leader", "power cut of leader"]
+    assert sum(r["probes_waited"] for r in results) > 0
     # On a very slow machine one of the faults can end before its failover, and the old leader then leads again.
     assert any(f"leader {r['leader']}" not in r["text"] for r in results), "no fault caused a failover"
     assert not util.processes_with(work)
@@ -76,6 +77,7 @@ CASES = {
     "a lost commit": (failover(lost=[1029]), True, ["lost commits"]),
     "an asynchronous failover may lose": (failover(lost=[1029]), False, []),
     "a loss without a failover": (Events(3, commits("n1", 1, 0, 3), lost=[1010]), False, ["lost commits"]),
+    "a commit that did not wait, on a slow machine": (failover(did_not_wait=[(11, "n2")], delays=[Span(10, 12)]), True, ["commit did not wait"]),
     "no healing": (failover(unhealed="n1 does not stream"), False, ["not healed"]),
     "200 from the old primary": (failover(health=[Health("n1", 11, 11.01, 200)]), False, ["wrong /primary"]),
     "200 from a standby": (failover(refusals=refused("n2", 0, 10), health=[Health("n2", 8, 8.01, 200)]), False, ["wrong /primary"]),

@@ -1,4 +1,5 @@
 """One short life of tests/life, and its ledger on histories that break each rule."""
+import json
 import os
 import subprocess
 import sys
@@ -7,6 +8,7 @@ import warnings
 import pytest
 
 from basics import util
+from failures.commit_probe import Keys, broken_promise
 from features.pg_upgrade_rig import programs_of
 
 sys.path.insert(0, os.path.join(util.ROOT, "tests"))
@@ -19,7 +21,7 @@ def test_a_rolling_restart_a_major_upgrade_and_a_restore(work):
     # No step waits for a lease, and a long one keeps other tests on this machine from causing a failover.
     done = subprocess.run([util.ROOT + "/tests/life/run.py", "--script", "short", "--ttl", "40", "--dir", work],
                           env=dict(os.environ, PGREGENT_BUILD=util.BUILD), capture_output=True, text=True, timeout=900)
-    assert done.returncode == 0 and "short: ok: 4 steps" in done.stdout, done.stdout + done.stderr
+    assert done.returncode == 0 and "short: ok: 5 steps" in done.stdout and " 1 probes" in done.stdout, done.stdout + done.stderr
     if "WARNING" in done.stdout:
         warnings.warn(done.stdout.splitlines()[0])
 
@@ -78,6 +80,41 @@ def test_a_time_means_the_data_of_that_time_after_a_restore_too():
     ledger.observe("app", 1, 15, 110)
     ledger.explain_jumps(120)
     assert [ledger.heads_at("app", at) for at in (35, 105, 115)] == [{3}, {1, 3}, {1}]
+
+
+def test_ledger_with_a_late_acknowledgement_of_another_client():
+    ledger = history([1, 0, 0])
+    ledger.acknowledge("app", 2, 32)
+    assert ledger.possible("app") == {2, 3}
+    ledger.acknowledge("app", 3, 33)
+    ledger.acknowledge("app", 1, 34)
+    assert ledger.possible("app") == {3}
+
+
+def keys(standbys, mode="quorum", strict=False):
+    return Keys.of("a", json.dumps({"leader": "a", "sync_standby": standbys}), {"synchronous_mode": mode, "synchronous_mode_strict": strict})
+
+
+# A probe's commit has returned on the member "a": the DCS before and after it, whether status promised no loss, and the broken promise.
+PROBES = {
+    "/sync names a standby": (keys("b,c"), keys("b,c"), False, "/sync names b and c"),
+    "/sync names another standby afterwards": (keys("b", True), keys("c", True), False, "/sync names c"),
+    "the leader goes on alone": (keys("b"), keys(None), False, None),
+    "a standby enters /sync": (keys(None), keys("b"), False, None),
+    "/sync names only the new primary": (keys("a"), keys("a"), False, None),
+    "strict mode": (keys(None, strict=True), keys("*", strict="on"), False, "synchronous_mode_strict"),
+    "strict mode is turned off": (keys(None, strict=True), keys(None), False, None),
+    "what is left of synchronous mode": (keys("b", "off", True), keys("b", False, True), False, None),
+    "the DCS does not respond afterwards": (keys("b"), None, False, None),
+    "only status promises": (keys(None), keys(None), True, "Could lose"),
+}
+
+
+@pytest.mark.parametrize("case", PROBES)
+def test_a_commit_that_returns_without_a_standby(case):
+    before, after, status, expected = PROBES[case]
+    reason = broken_promise("a", before, after, status)
+    assert reason is None if expected is None else expected in reason
 
 
 def test_a_reverted_update_is_a_difference():
