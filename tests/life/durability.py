@@ -119,7 +119,7 @@ class Durability:
         with site.busy.paused(), contextlib.ExitStack() as promotion, contextlib.ExitStack() as receiver, contextlib.ExitStack() as worker:
             # A WAL receiver asks for the beginning of its segment, and gets it only if the timelines fork within that segment.
             site.sql("SELECT pg_switch_wal()")
-            site.sql("SELECT txid_current()")
+            site.sql("SELECT pg_logical_emit_message(true, 'life', 'on a standby too')")
             self.note(f"{old.name} is cut off")
             # With archiving, a shutdown checkpoint would be in the next segment. Without one, the primary is killed when its lease ends.
             with site.network.isolated(old.address), checkpointer_held(old):

@@ -69,7 +69,7 @@ class Fault:
     def hold(self, excused: bool = False) -> None:
         """A long fault that ended before writes resume would hide a stall, so it lasts until the bound is clearly exceeded."""
         time.sleep(self.short_s or self.setup.lease + 2)
-        limit_s = stall_bound(self.setup.store, self.setup.ttl, True) + 5
+        limit_s = stall_bound(self.setup.store, self.setup.ttl, True) + self.setup.busy_s + 5
         clients = self.cluster.clients
         while not self.short_s and not excused and 0.5 < clients.silent_s() < HOLD_BOUNDS * limit_s:
             last_commit = clients.commits[-1].got

@@ -8,6 +8,7 @@ from typing import Any
 import psycopg2
 
 from basics import util
+from failures.busy_database import LONGEST_DELAY_S
 
 from . import dcs
 from .address import VIP, AddressWatch
@@ -46,6 +47,11 @@ class Setup:
     def ttl(self) -> int:
         """A Consul session gets half of ttl."""
         return 2 * self.lease if self.store == "consul" else self.lease
+
+    @property
+    def busy_s(self) -> float:
+        """What a busy database adds to the bound of a stall."""
+        return LONGEST_DELAY_S if self.busy else 0
 
     @property
     def synchronous(self) -> bool:

@@ -84,7 +84,7 @@ def run_cluster(setup: Setup) -> None:
         # A DCS that lost its majority can elect the same server again.
         lost_majority = fault.kind in ("dcs_outage", "power_cut_and_dcs_outage", "blackout")
         elected = bool(elections) or lost_majority or cluster.dcs.leader() is not dcs_leader
-        verdict = judge(events, setup.synchronous, stall_bound(setup.store, setup.ttl, elected))
+        verdict = judge(events, setup.synchronous, stall_bound(setup.store, setup.ttl, elected) + setup.busy_s)
         if verdict.findings:
             with open(f"{setup.logs}/fault-{number}.json", "w") as f:
                 json.dump(dataclasses.asdict(events), f)

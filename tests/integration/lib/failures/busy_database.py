@@ -20,6 +20,7 @@ TABLE = "CREATE TABLE IF NOT EXISTS bulk (n int, filler text); ALTER TABLE bulk 
 # Each list is one thread's, so work, a slow disk and a slow link overlap. The numbers are the shortest and the longest pause.
 EPISODES = [(["bulk_load", "bulk_load", "index_build", "checkpoint"], 4, 24), (["held_checkpointer", "held_checkpointer", "slow_fsync"], 2, 8),
             (["slow_link"], 5, 30)]
+LONGEST_DELAY_S = 15  # of a commit, a shutdown or a promotion by one episode
 
 
 def rows_of(megabytes: int) -> str:
@@ -151,7 +152,7 @@ class BusyDatabase:
     def slow_link(self, rng: random.Random, leader: list[Server], standbys: list[Server]) -> bool:
         if not standbys:
             return False
-        standby, rate, seconds = rng.choice(standbys), rng.choice([500, 1000, 2000]), rng.uniform(4, 15)
+        standby, rate, seconds = rng.choice(standbys), rng.choice([500, 1000, 2000]), rng.uniform(4, LONGEST_DELAY_S)
         self.note(f"{standby.name} gets WAL at {rate} kB/s for {seconds:.1f} s")
         with self.network.slow_link([standby.address], rate):
             self.interrupted.wait(seconds)
