@@ -272,7 +272,7 @@ chaos-faults: ## 100 random faults on a cluster; STORE=etcd
 	@$(MAKE) --no-print-directory SAN=0 all integration-bins
 	@PYTHONDONTWRITEBYTECODE=1 tests/chaos/random_faults.py $(if $(STORE),--store $(STORE)) $(if $(FAULTS),--faults $(FAULTS)) $(if $(SEED),--seed $(SEED))
 # Needs root. tests/chaos/README.md lists the variables. A given PGREGENT_BUILD is used as it is.
-chaos-network: ## 500 network faults and power cuts on three hosts, on every DCS; STORE=raft MODE=strict
+chaos-network: ## 500 network faults and power cuts on three hosts, on every DCS; STORE=raft MODE=strict BUSY=1
 	@$(MAKE) --no-print-directory SAN=0 $(if $(PGREGENT_BUILD),,all) $(if $(filter etcd3 etcd raft,$(STORE)),,integration-debs $(SERVER_kubernetes)) deps-install
 	@PGREGENT_BUILD=$(or $(PGREGENT_BUILD),$(CURDIR)/build/release) PYTHONDONTWRITEBYTECODE=1 tests/chaos/network_faults.py \
 		$(if $(STORE),--store $(STORE)) $(if $(MODE),--mode $(MODE)) $(if $(FAULTS),--faults $(FAULTS)) $(if $(SEED),--seed $(SEED)) \
