@@ -8,6 +8,7 @@ import time
 
 import psycopg2
 
+from basics import util
 from failures.busy_database import BusyDatabase
 from failures.commit_probe import UNDECIDED, WAITED, Prober
 from failures.wal_network import WalNetwork
@@ -39,6 +40,8 @@ def heal(cluster: Cluster) -> tuple[str, set[int]]:
 
 def start_background(cluster: Cluster) -> tuple[Prober, BusyDatabase]:
     setup, target, network = cluster.setup, Probed(cluster), WalNetwork()
+    # A /sync that the test cannot read would excuse every commit.
+    util.wait_until(lambda: (keys := target.keys()) and keys.leader and bool(keys.sync) == setup.synchronous, HEAL_S, "the test reads /sync", 0.3)
     prober = Prober(target, network)
     busy = BusyDatabase(target.servers, target.leader, network, f"{setup.seed} {setup.store} {setup.mode} {setup.first}",
                         lambda text: print(time_of_day(time.monotonic()), text, file=sys.stderr, flush=True))
