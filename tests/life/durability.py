@@ -4,6 +4,8 @@ import random
 import time
 from collections.abc import Callable
 
+import psycopg2
+
 from life import commands
 from life.application import DIRECT, Session, Writer
 from life.background import server_of
@@ -123,7 +125,9 @@ class Durability:
             self.note(f"{old.name} is cut off")
             # With archiving, a shutdown checkpoint would be in the next segment. Without one, the primary is killed when its lease ends.
             with site.network.isolated(old.address), checkpointer_held(old):
-                site.sql("SET synchronous_commit = local; SELECT pg_logical_emit_message(true, 'life', repeat('x', 700000))")
+                # With fast_failover the primary may have been killed already.
+                with contextlib.suppress(psycopg2.Error):
+                    site.sql("SET synchronous_commit = local; SELECT pg_logical_emit_message(true, 'life', repeat('x', 700000))")
                 promotion.enter_context(held(pid for h in others for pid in titled(server_of(h), "startup")))
                 logs("promoted self", others, 3 * site.ttl)
                 logs("ready to accept read-only", [old], 12)
