@@ -12,7 +12,7 @@ from collections.abc import Callable
 from life.disks import Disks
 from life.ledger import Violation
 from namespaces.machines import CONFIG, Machine
-from basics.util import PG_USER, descendants
+from basics.util import PG_USER, below_named, descendants
 
 WITNESS_CONFIG = "/etc/pgregent/witness.yml"
 AUTHORITIES = "/etc/ssl/certs/ca-certificates.crt"
@@ -197,6 +197,14 @@ class Host(Machine):
         self.transcript.add(f"{self.name}# {shlex.join(argv)} &")
         # The kernel divides the processors among sessions, and a service has one of its own.
         self.start("setsid", *argv)
+
+    def terminate_agent(self) -> None:
+        """The agent of a witness becomes pgregent-store."""
+        if not self.witness:
+            return super().terminate_agent()
+        pid = below_named(self.agent.pid, "pgregent-store")
+        assert pid, "no agent runs on " + self.name
+        os.kill(pid, signal.SIGTERM)
 
     def cut(self) -> None:
         self.transcript.note(f"{self.name} loses power")
