@@ -76,6 +76,7 @@ enum sim_kind {
 
 struct sim_config {
 	unsigned member_count;
+	bool only_halts; /* there are planned stops, and no other faults */
 	bool mixed_clocks, has_watchdog;
 	bool logical_slots;    /* every standby has to copy some */
 	bool remote;	       /* another site is there: it leads us, or is led */
@@ -205,6 +206,14 @@ void site_fault(struct sim *s, const struct sim_fault *f, bool begin);
 void site_view(struct sim *s, int node, struct ha_view *v);
 void site_after_step(struct sim *s, int node);
 void site_check_ack(struct sim *s, int node);
+
+/* faults/halt.c */
+#define HALT_SEEDS_FROM 5100000000ull
+#define HALT_SEEDS_TO	5199999999ull
+void halt_profile(struct sim *s, uint64_t seed);
+void halt_fault(struct sim *s, const struct sim_fault *f, bool begin);
+void halt_tick(struct sim *s);
+void halt_check_kept(struct sim *s, const char *promise);
 
 /* faults/stop.c: pgregentctl stop and start */
 void stop_profile(struct sim *s, uint64_t seed);

@@ -266,6 +266,7 @@ struct sim_node {
 	struct sim_heir heir;
 	char lineage[48]; /* session of the leader key that this machine took last */
 	bool on, vm_paused, removed;
+	bool halts, stays_off; /* faults/halt.c */
 	bool patroni; /* runs Patroni's rules */
 	bool watchdog_armed, watchdog_broken, slots_copied;
 	enum ha_task orphan; /* a job whose worker died; faults/marks.c */

@@ -92,5 +92,7 @@ static void check_all_have_recovered(struct sim *s)
 
 void check_at_end(struct sim *s)
 {
+	if (s->cfg.only_halts)
+		halt_check_kept(s, "S23");
 	judge_recovery(s, check_all_have_recovered);
 }

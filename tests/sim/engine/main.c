@@ -14,6 +14,7 @@
 #define OPERATIONS_SHARE  10 /* one in so many of these seeds also runs with --operations */
 #define SHORT_LEASE_SHARE 25 /* and for one in so many, a seed with fast_failover runs */
 #define VIP_SHARE	  25 /* and one with a virtual IP */
+#define HALT_SHARE 10 /* the same for planned stops of everything */
 
 struct run {
 	struct sim *sim;
@@ -233,6 +234,11 @@ static uint64_t vip_seed(uint64_t seed)
 	return VIP_SEEDS_FROM + seed % (VIP_SEEDS_TO - VIP_SEEDS_FROM + 1);
 }
 
+static uint64_t halt_seed(uint64_t seed)
+{
+	return HALT_SEEDS_FROM + seed % (HALT_SEEDS_TO - HALT_SEEDS_FROM + 1);
+}
+
 /* Every scenario, the corpus, then a number of seeds. The first seed is printed: --from repeats the
  * run. */
 static int run_short(struct run *r, uint64_t seeds, uint64_t from)
@@ -252,6 +258,8 @@ static int run_short(struct run *r, uint64_t seeds, uint64_t from)
 		history(r, short_lease_seed(seed + i), NULL);
 	for (uint64_t i = 0; i < seeds / VIP_SHARE && r->failed < 50; i++)
 		history(r, vip_seed(seed + i), NULL);
+	for (uint64_t i = 0; i < seeds / HALT_SHARE && r->failed < 50; i++)
+		history(r, halt_seed(seed + i), NULL);
 	printf("base seed %llu (again: --short --from %llu): %llu fresh histories after %llu of "
 	       "scenarios and corpus\n",
 		(unsigned long long)seed, (unsigned long long)seed,
@@ -348,7 +356,7 @@ static int until_caught(struct run *r, uint64_t count, uint64_t from)
 	}
 	chosen_profile = PROFILE_PLAIN;
 	for (uint64_t i = from; i < from + count && !caught; i++)
-		caught = !history(r, vip_seed(i), NULL);
+		caught = !history(r, vip_seed(i), NULL) || !history(r, halt_seed(i), NULL);
 	if (caught)
 		printf("caught after %llu by %s\n", (unsigned long long)(r->passed + r->failed),
 			r->first);

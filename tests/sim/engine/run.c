@@ -164,6 +164,7 @@ void sim_build(struct sim *s, uint64_t seed, const struct sim_fault_mask *drop)
 	stop_profile(s, seed);
 	short_lease_profile(s, seed);
 	vip_profile(s, seed);
+	halt_profile(s, seed);
 	traits_draw(s, seed);
 	s->cfg.short_copies = seed >= SHORT_COPIES_FROM && seed % 4 == 0;
 	if (drop)
@@ -219,6 +220,7 @@ static void client(struct sim *s)
 	}
 	restore_archive(s);
 	service_tick(s);
+	halt_tick(s);
 	check_serves(s);
 	vip_check_served(s);
 	sim_at(s, s->now_ms + sim_range(&s->rng, 100, 500), EV_CLIENT, -1, 0, 0, NULL);

@@ -312,15 +312,8 @@ void scenario_judge(struct sim *s, const struct sim_scenario *sc)
 			sc->leader);
 	if (sc->follower && leader >= 0 && sim_name(leader)[0] == sc->follower)
 		violation(s, "EXPECT", "%c leads at the end, another expected", sc->follower);
-	for (int16_t i = 0; sc->kept && leader >= 0 && i < (int16_t)s->branch_count; i++) {
-		const struct sim_pg *p = &s->nodes[leader].pg;
-		uint64_t acked = s->branches[i].acked_lsn;
-		if (acked && !branch_contains(s, p->branch, p->lsn, i, acked))
-			violation(s, "EXPECT",
-				"%s leads at the end without the acknowledged commit %" PRIX64
-				" of timeline %" PRId64,
-				sim_name(leader), acked, s->branches[i].tli);
-	}
+	if (sc->kept)
+		halt_check_kept(s, "EXPECT");
 	if (sc->outage_max_ms && s->checks.longest_outage_ms > sc->outage_max_ms)
 		violation(s, "EXPECT",
 			"no acknowledged commit for %" PRId64 " ms, at most %" PRId64 " expected",

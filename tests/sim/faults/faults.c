@@ -282,6 +282,8 @@ void fault_event(struct sim *s, unsigned index, bool begin)
 		by_hand_fault(s, f, begin);
 	else if (f->kind >= FAULT_CHECKPOINTER_BUSY && f->kind <= FAULT_BULK_WRITE)
 		busy_fault(s, f, begin);
+	else if (f->kind == FAULT_HALT || f->kind == FAULT_STORE_HALT)
+		halt_fault(s, f, begin);
 	else if (f->kind == FAULT_OP_LEAVE)
 		dcs_put_leaving(s, f->hit, begin);
 	else if (f->kind >= FAULT_KILL_HEARTBEAT)
