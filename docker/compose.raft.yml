@@ -5,9 +5,9 @@ x-member: &member
     ETCD3_HOSTS: ""
     PATRONI_RAFT_PARTNER_ADDRS: node1:2222,node2:2222,node3:2222
     PATRONI_RAFT_PASSWORD: ${RAFT_PASSWORD:-demo-raft-password}
-# A profile that nobody asks for: they are not started.
+# The members depend on these services, so they must exist, but they get no container.
 x-unused: &unused
-  profiles: [etcd]
+  scale: 0
 services:
   etcd1: *unused
   etcd2: *unused

@@ -8,6 +8,7 @@ x-far: &far
   stop_grace_period: 60s
   shm_size: 256m
   cap_add: [SYS_NICE, IPC_LOCK]
+  depends_on: [far-etcd]
   environment:
     SCOPE: far
     ETCD3_HOSTS: far-etcd:2379

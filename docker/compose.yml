@@ -26,6 +26,8 @@ x-member: &member
   # The fence keeps its time on a busy node, and is the first to run when a paused container wakes.
   cap_add: [SYS_NICE, IPC_LOCK]
   environment: *environment
+  # Compose stops in the reverse order: first HAProxy and its clients, and etcd only when the leader has released its key.
+  depends_on: [etcd1, etcd2, etcd3]
 
 services:
   etcd1:
@@ -67,6 +69,7 @@ services:
     build: {context: ., dockerfile: services.Dockerfile, target: haproxy}
     restart: unless-stopped
     environment: {FOLLOW_DNS: "1"}
+    depends_on: [node1, node2, node3]
     volumes: ["../conf/haproxy.cfg:/etc/haproxy/haproxy.cfg:ro"]
     ports: ["127.0.0.1:5000:5000", "127.0.0.1:5001:5001", "127.0.0.1:7000:7000"]
 

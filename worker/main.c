@@ -34,6 +34,7 @@
 #include "worker/server/backup/temporary_copy.h"
 #include "worker/server/backup/verification.h"
 #include "worker/server/upkeep.h"
+#include "worker/server/stop_record.h"
 #include "worker/server/watchdog_orders.h"
 #include "worker/store/keeper.h"
 #include "worker/worker.h"
@@ -96,6 +97,7 @@ static void after_turn(struct loop *l, void *arg)
 	site_follow(&w->server);
 	etcd_nodes_follow(&w->etcd_nodes);
 	pooler_follow(&w->pooler);
+	stop_record_follow(&w->server);
 	graceful_stop_follow(w);
 	vip_follow(&w->vip,
 		w->server.host.pg.state == PG_PROC_RUNNING && w->server.pg.role == PG_ROLE_PRIMARY);

@@ -31,6 +31,7 @@ static void view_store(const struct store *st, struct ha_view *v)
 	v->store_forming = store_forming(st, v->now_ms);
 	v->lock = keeper_lock(&st->keeper, v->now_ms);
 	v->namesake = st->namesake;
+	v->key_ended = st->key_ended;
 	v->first_lease = st->g->welcome.lease_seq == 0;
 	v->lock_busy = keeper_busy(&st->keeper);
 	v->lease_until_ms = keeper_lease_until_ms(&st->keeper);

@@ -171,6 +171,22 @@ static void decode_position_timeline(struct cluster *c, const json_t *status)
 		c->last_lsn_standby[0] = '\0';
 }
 
+/* "LSN:running:NAME" or "LSN:stopped:NAME". The LSN has the same purpose as in optime_timeline. */
+static void decode_position_leader(struct cluster *c, const json_t *status)
+{
+	const char *text = json_path_or_empty(status, "optime_leader");
+	char begin[40];
+	for (int stopped = 0; stopped <= 1; stopped++) {
+		if (str_format(begin, sizeof(begin), "%llu:%s:", (unsigned long long)c->last_lsn,
+			    stopped ? "stopped" : "running") &&
+			str_starts(text, begin)) {
+			str_copy_or_empty(
+				c->last_leader, sizeof(c->last_leader), text + strlen(begin));
+			c->last_leader_stopped = stopped && c->last_leader[0] != '\0';
+		}
+	}
+}
+
 static void decode_status(struct cluster *c, const struct dcs_kv *kv, bool legacy)
 {
 	struct err err;
@@ -189,6 +205,7 @@ static void decode_status(struct cluster *c, const struct dcs_kv *kv, bool legac
 	}
 	c->last_lsn = decode_lsn(json_object_get(v, "optime"));
 	decode_position_timeline(c, v);
+	decode_position_leader(c, v);
 	int64_t tli = decode_int(json_object_get(v, "timeline"));
 	c->status_timeline = tli > 0 && tli < UINT32_MAX ? tli : 0;
 	int64_t ttl = decode_int(json_object_get(v, "failsafe_ttl"));

@@ -106,6 +106,12 @@ static void decode_member_modes(struct member *m, const json_t *v)
 	m->pause = json_truthy(json_object_get(v, "pause"));
 	m->knows_stop = json_is_boolean(json_object_get(v, "stopped"));
 	m->stopped = json_is_true(json_object_get(v, "stopped"));
+	const char *returning = json_path_or_empty(v, "returning_from");
+	m->returning = str_eq(returning, "stop")    ? RETURNING_FROM_STOP
+		       : str_eq(returning, "crash") ? RETURNING_FROM_CRASH
+						    : RETURNING_NO;
+	str_copy_or_empty(
+		m->streamed_from, sizeof(m->streamed_from), json_path_str(v, "streamed_from"));
 }
 
 /* Between two attempts to start, the state is "stopped" or "starting", and only the conditions show

@@ -32,6 +32,10 @@ struct stray_timeline {
 	uint64_t lsn; /* 0 = not known yet */
 };
 
+/* How PostgreSQL had ended before a start after which the member has not yet led or seen a live
+ * leader (X290, X291). */
+enum returning { RETURNING_NO = 0, RETURNING_FROM_STOP, RETURNING_FROM_CRASH };
+
 struct member {
 	char name[LIMIT_NAME];
 	char conn_url[LIMIT_URL], api_url[LIMIT_URL]; /* "" = none */
@@ -49,8 +53,10 @@ struct member {
 	/* The field "stopped" is there, so its agent obeys pgregentctl stop, and its value:
 	 * PostgreSQL is down for that reason. */
 	bool knows_stop, stopped;
-	bool is_pgregent; /* the field "pgregent" is there: low ttl allowed */
-	bool is_patroni;  /* looks like a running Patroni: it has an address, and no such field */
+	enum returning returning;
+	char streamed_from[LIMIT_NAME]; /* the last leader whose WAL its running standby received */
+	bool is_pgregent;		/* the field "pgregent" is there: low ttl allowed */
+	bool is_patroni; /* looks like a running Patroni: it has an address, and no such field */
 	uint16_t pooler_port;	/* for writes, on the host of conn_url; 0 = none */
 	bool has_commit_module; /* its PostgreSQL could load the module of protect_commits */
 	bool has_pooler;    /* a PgBouncer of its agent runs, and is paused for a planned stop */
@@ -146,10 +152,13 @@ struct cluster {
 	int64_t last_lsn_timeline; /* on which it lies; 0 = not told */
 	/* The standby leader that wrote it; "" = a primary did. */
 	char last_lsn_standby[LIMIT_NAME];
-	int64_t status_timeline; /* highest number that a leader has taken (X80); 0 = not told */
-	int64_t failsafe_ttl_ms; /* the leader's ttl while failsafe mode is on (X13); 0 = not told
-				  */
-	struct slot_lsn *slots;	 /* sorted by name; owned */
+	/* The last member that ran a primary, or was about to promote; "" = not told. */
+	char last_leader[LIMIT_NAME];
+	bool last_leader_stopped; /* last_lsn is the shutdown checkpoint of its planned stop */
+	int64_t status_timeline;  /* highest number that a leader has taken (X80); 0 = not told */
+	int64_t failsafe_ttl_ms;  /* the leader's ttl while failsafe mode is on (X13); 0 = not told
+				   */
+	struct slot_lsn *slots;	  /* sorted by name; owned */
 	unsigned slot_count;
 	char (*retain_slots)[LIMIT_SLOT_NAME]; /* owned */
 	unsigned retain_count;

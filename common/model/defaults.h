@@ -16,6 +16,9 @@
 #define DEFAULT_SERVICE_CHECK_MAX_S  15
 #define SLOT_WAL_BUDGET_MIN_MB	     128 /* a replica that keeps up retains some WAL, too */
 #define DEFAULT_STANDBY_CLUSTER_PORT 5432
+/* last_leader_timeout after a planned stop. A large server, or a volume that moves to another
+ * node, can take several minutes. */
+#define DEFAULT_STOPPED_LEADER_TIMEOUT_MS 600000
 
 /* Parameters of PostgreSQL that all members share. */
 #define DEFAULT_MAX_CONNECTIONS		  100

@@ -5,6 +5,16 @@
 #include <stdint.h>
 
 #include "common/core/limits.h"
+#include "common/model/cluster.h"
+
+enum last_leader_wait {
+	WAIT_LACKS_WAL = 0,   /* this member is known to lack WAL of the last leader (X81, X290) */
+	WAIT_AFTER_STOP,      /* it was stopped before the last leader, and may lack WAL (X290) */
+	WAIT_LEADER_RECOVERS, /* the last leader is back, and has not reported its LSN yet (X291) */
+};
+
+/* Whether this member has the WAL up to the shutdown checkpoint of a leader's planned stop. */
+enum last_wal { LAST_WAL_UNKNOWN = 0, LAST_WAL_LACKED, LAST_WAL_RECEIVED };
 
 struct ha_timeline {
 	/* X81: it could lead, and lacks what the last leader wrote. */
@@ -12,6 +22,17 @@ struct ha_timeline {
 	char waits_for[LIMIT_NAME]; /* "" = nobody */
 	bool followed;		    /* ... this leader, until it went or still */
 	char followed_leader[LIMIT_NAME];
+	int64_t behind_since_wall_us;
+	enum last_leader_wait wait; /* why it waits for waits_for */
+	int64_t wait_limit_ms;
+	/* What /status said while the leader key was free. The winner overwrites that. */
+	char last_leader[LIMIT_NAME];
+	enum last_wal last_wal;
+	/* X290, X291: as published in the member key. */
+	enum returning returning;
+	bool returning_known;
+	char streamed_from[LIMIT_NAME];
+	int64_t leader_since_ms; /* since when another member has the leader key; 0 = none has */
 	/* X82: its last records are not the cluster's, and nothing may mend that. */
 	bool diverged;
 	bool told;

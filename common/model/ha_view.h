@@ -160,9 +160,10 @@ struct ha_view {
 
 	/* my lease */
 	enum ha_lock lock;
-	bool namesake;	  /* the leader key has my name, and a process of another node took it */
-	bool first_lease; /* no worker before this one had reported a lease */
-	bool lock_busy;	  /* the leader key is being acquired, adopted or recreated */
+	bool namesake;	/* the leader key has my name, and a process of another node took it */
+	bool key_ended; /* it is the key of an agent that could not release it at its stop (X292) */
+	bool first_lease;	/* no worker before this one had reported a lease */
+	bool lock_busy;		/* the leader key is being acquired, adopted or recreated */
 	int64_t lease_until_ms; /* 0 = none */
 	int64_t gentle_at_ms;	/* lease_until - fence_margin - ttl/6: gentle demotion at the latest
 				 */

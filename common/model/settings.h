@@ -39,6 +39,7 @@ struct settings {
 	int64_t primary_outage_timeout_ms; /* 0 = the leader key is kept without commits */
 	int64_t service_check_interval_ms; /* 0 = no service checks */
 	int64_t last_leader_timeout_ms;	   /* X81; 0 = off */
+	int64_t stopped_leader_timeout_ms; /* the same after a planned stop (X290) */
 	enum sync_mode
 		sync_mode; /* as configured; a standby cluster ignores it (settings_sync_mode) */
 	bool sync_strict;

@@ -249,6 +249,9 @@ stop: the leader is stopped alone (X200) | worker/ha/base/facts.c | && !s->has_l
 stop: a synchronous standby stops at once (X200) | worker/ha/stop/stop.c | wait_not_sync(s) || | false ||
 stop: a slow shutdown is cut short (X200) | worker/ha/outage/outage.c | if (s->stopped) | if (false)
 stop: standbys do not wait for the leader (X201) | worker/ha/stop/stop.c | if (!s->unlocked)@@NL@@ | if (false)@@NL@@ | worker/ha/stop/stop.c | if (awaits_last_wal(s)) | if (false && awaits_last_wal(s))
+race: a planned stop is no reason to wait longer (X290) | worker/ha/election/last_leader.c | !s->sync_active && follows_planned_stop(s) && | false && follows_planned_stop(s) &&
+race: a leader that is starting is not waited for (X291) | worker/ha/election/last_leader.c | if (last_leader_recovers(s) && | if (false && last_leader_recovers(s) &&
+race: a restarted replica waits although the cluster has run (X290) | worker/ha/election/last_leader.c | && !another_was_there(s)); | && (another_was_there(s), true));
 stop: the former leader is not waited for (X202) | worker/ha/election/race.c | if (stopped_leader_awaited(s)) | if (false)
 stop: the former leader yields to a higher priority (X202) | worker/ha/eligibility/peers.c | if (str_eq(s->m->stop.leader, s->v->name)) | if (false)
 stop: the former leader is waited for without a limit (X202) | worker/ha/election/last_leader.c | if (s->v->now_ms >= stop->started_ms + limit_ms) | limit_ms += 1000000; if (false)

@@ -212,6 +212,8 @@ void site_check_ack(struct sim *s, int node);
 #define HALT_SEEDS_TO	5199999999ull
 void halt_profile(struct sim *s, uint64_t seed);
 void halt_fault(struct sim *s, const struct sim_fault *f, bool begin);
+void halt_put_last_leader(const struct sim *s, struct sim_op *op, bool shut_down);
+void halt_record_stop(struct sim *s, int node);
 void halt_tick(struct sim *s);
 void halt_check_kept(struct sim *s, const char *promise);
 

@@ -4,6 +4,7 @@
 
 #include "common/config/load/managed.h"
 #include "common/core/clock.h"
+#include "common/core/iso8601.h"
 #include "common/core/str.h"
 #include "common/dcs/etcd/embedded/embedded.h"
 #include "common/ext/json.h"
@@ -57,6 +58,20 @@ static bool detect_dcs(struct explain *ex)
 	return st->fresh && !failing;
 }
 
+static void report_wait_for_last_leader(struct explain *ex)
+{
+	static const char *const reasons[] = { [WAIT_LACKS_WAL] = "",
+		[WAIT_AFTER_STOP] = "this member was stopped while that one led",
+		[WAIT_LEADER_RECOVERS] = "that member is starting" };
+	const struct ha_timeline *t = &ex->g->mem->timeline;
+	char until[40];
+	clock_iso8601((t->behind_since_wall_us / 1000000 + t->wait_limit_ms / 1000) * 1000000,
+		until, sizeof(until));
+	condition_holds(&ex->conditions, CONDITION_WAITS_FOR_LAST_LEADER, .member = t->waits_for,
+		.limit_ms = t->wait_limit_ms, .at = until, .reason = reasons[t->wait],
+		.state = t->wait == WAIT_LEADER_RECOVERS ? "starting" : "");
+}
+
 static void detect_own_obstacle(struct explain *ex)
 {
 	const struct pg_sql *f = &ex->server->probe.facts;
@@ -71,8 +86,7 @@ static void detect_own_obstacle(struct explain *ex)
 		condition_holds(&ex->conditions, CONDITION_INELIGIBLE_DOWN,
 			.state = state_without_facts(ex));
 	} else if (last_leader[0] != '\0' && !set->tags.nofailover) {
-		condition_holds(&ex->conditions, CONDITION_WAITS_FOR_LAST_LEADER,
-			.member = last_leader, .limit_ms = set->last_leader_timeout_ms);
+		report_wait_for_last_leader(ex);
 	} else {
 		eligibility_of_standby(ex->store->c, set, ex->g->welcome.name, pg_sql_position(f),
 			observe_timeline(ex->server), &obstacle);

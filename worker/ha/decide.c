@@ -249,6 +249,7 @@ void ha_step(const struct ha_view *view, struct ha_memory *memory, const struct 
 	remember_cluster(&s);
 	remember_position(&s);
 	divergence_remember(&s);
+	returning_remember(&s);
 	last_leader_remember(&s);
 	stray_timeline_remember(&s);
 	task_ended(&s);

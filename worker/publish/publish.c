@@ -440,6 +440,21 @@ static void add_modes(const struct publish *pb, json_t *o)
 		json_object_set(o, "notify", *pb->told);
 }
 
+/* By these fields the others decide whether to wait for the last leader (X290, X291). */
+static void add_return(const struct publish *pb, json_t *o)
+{
+	const struct ha_timeline *t = &pb->g->mem->timeline;
+	const struct member *stored = cluster_member_peek(pb->store->c, pb->g->welcome.name);
+	/* A new worker may write the key before its first HA cycle has read this field from it. */
+	enum returning returning =
+		!t->returning_known && stored != NULL ? stored->returning : t->returning;
+	if (returning != RETURNING_NO)
+		json_object_set_new(o, "returning_from",
+			json_string(returning == RETURNING_FROM_STOP ? "stop" : "crash"));
+	if (t->streamed_from[0] != '\0')
+		json_object_set_new(o, "streamed_from", json_string(t->streamed_from));
+}
+
 static void add_vip_offer(const struct publish *pb, json_t *o)
 {
 	if (*pb->vip_offer != VIP_OFFER_UNKNOWN)
@@ -539,6 +554,7 @@ void publish_member(struct publish *pb)
 	if (pb->requests->scheduled.set)
 		json_object_set_new(o, "scheduled_restart", scheduled_json(pb, true));
 	add_modes(pb, o);
+	add_return(pb, o);
 	AUTO_FREE char *text = json_compact(o);
 	if (text != NULL && key_is_due(pb, text))
 		store_touch(pb->store, text);

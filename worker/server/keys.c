@@ -35,6 +35,16 @@ static json_t *stored(const struct server *srv, const char *part)
 	return json_incref(json_object_get(status, part));
 }
 
+/* A standby that holds the leader key has written nothing, so it keeps the name that is there. */
+static void put_last_leader(const struct server *srv, json_t *status, uint64_t release_lsn)
+{
+	bool wrote = release_lsn != 0 || !srv->probe.facts.in_recovery;
+	if (!srv->g->set.standby_cluster)
+		timeline_put_leader(status,
+			wrote ? srv->g->welcome.name : srv->store->c->last_leader,
+			release_lsn != 0 && srv->g->mem->demote.mode == DEMOTE_SHUTDOWN);
+}
+
 char *keys_new_status(struct server *srv, uint64_t release_lsn, const struct pg_control *control)
 {
 	const struct pg_sql *f = &srv->probe.facts;
@@ -63,6 +73,7 @@ char *keys_new_status(struct server *srv, uint64_t release_lsn, const struct pg_
 	if (srv->g->set.failsafe_mode)
 		json_object_set_new(o, "failsafe_ttl", json_integer(srv->g->set.ttl_ms / 1000));
 	collations_put(srv, o);
+	put_last_leader(srv, o, release_lsn);
 	timeline_put(srv, o);
 	if (release_lsn == 0 && f->in_recovery && srv->g->set.standby_cluster)
 		timeline_put_standby_position(srv, o);

@@ -18,6 +18,7 @@
 #include "worker/server/health/hang.h"
 #include "worker/server/task/opening.h"
 #include "worker/server/recovering.h"
+#include "worker/server/stop_record.h"
 #include "worker/server/upkeep.h"
 #include "worker/server/wal_end.h"
 #include "worker/store/keeper.h"
@@ -429,6 +430,7 @@ void observe_ask(struct server *srv)
 	 * waits for pgregent-files only if PostgreSQL is down or no earlier result is valid, so
 	 * that a stalled disk does not block decisions. */
 	wake_due(srv->g, asked && !srv->hang.pulse.hung, !has_postmaster(srv) || !srv->files.valid);
+	stop_record_read(srv);
 	disk_watch_ask(srv); /* before ask_files(), so that the free space is known first */
 	checksums_follow(srv);
 	/* Check the data directory in every HA cycle, because PostgreSQL keeps responding after the

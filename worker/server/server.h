@@ -146,6 +146,14 @@ struct server {
 	enum ha_rewind_state rewind_check_result;
 	bool rewind_twin, rewind_restored, rewind_check_again;
 	uint64_t rewind_fork;
+	/* The diverged WAL that the last check found, for the event when it is discarded. */
+	struct {
+		uint64_t lsn;	 /* where it begins; 0 = not known */
+		int64_t commits; /* 0 = there is none, or it has none; -1 = not counted */
+	} diverged_wal;
+	struct {
+		bool reading, read, written;
+	} stop_record;
 	struct space_need rewind_need;
 	unsigned remote_turn; /* selects which of several remote hosts a rewind tries next */
 	struct tasks *tasks;

@@ -75,3 +75,27 @@ void lineage_keep(struct store *st)
 			    "have to wait for the key to expire: %s",
 			err.text);
 }
+
+/* "STORE HOLDING NAME". It has no boot ID, because it is true wherever and whenever it is read. */
+static bool portable_line_of(const struct store *st, char out[static LINEAGE_LINE_BYTES])
+{
+	char holding[DCS_HOLDING];
+	return st->c->leader_present && str_eq(st->c->leader, st->g->welcome.name) &&
+	       dcs_holding(st->dcs, st->c, holding) && holding[0] != '\0' &&
+	       str_format(
+		       out, LINEAGE_LINE_BYTES, "%s %s %s\n", st->backend, holding, st->c->leader);
+}
+
+bool lineage_describe_own(const struct store *st, char out[static LINEAGE_LINE_BYTES])
+{
+	char line[sizeof(st->lineage)];
+	return st->fresh && line_of(st, line) && str_eq(line, st->lineage) &&
+	       portable_line_of(st, out);
+}
+
+bool lineage_has_ended(const struct store *st)
+{
+	char line[LINEAGE_LINE_BYTES];
+	return st->ended_holding[0] != '\0' && portable_line_of(st, line) &&
+	       str_eq(line, st->ended_holding);
+}

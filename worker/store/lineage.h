@@ -11,3 +11,7 @@ bool lineage_mine(const struct store *st);
 bool lineage_holder_changed(struct store *st);
 /* The leader key of st->c is mine: whoever comes after this process will know it. */
 void lineage_keep(struct store *st);
+/* The line for worker/server/stop_record.h. False: the leader key of st->c is not this node's. */
+bool lineage_describe_own(const struct store *st, char out[static LINEAGE_LINE_BYTES]);
+/* Whether the leader key of st->c is the one that st->ended_holding names. */
+bool lineage_has_ended(const struct store *st);

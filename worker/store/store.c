@@ -116,22 +116,14 @@ static void mend_leader_name(struct store *st, struct cluster *c)
 		INVARIANT(false); /* a name of ours fits */
 }
 
-static void take_snapshot(struct store *st, struct cluster *c)
+void store_judge_leader_key(struct store *st)
 {
-	mend_leader_name(st, c);
-	bool first = !st->fresh;
-	cluster_free(st->c);
-	st->c = c;
-	st->serial++;
-	st->fresh = true;
-	st->last_seen_s = clock_wall_us() / 1000000;
-	st->up->view(st->arg);
-	if (!st->keeper_configured) /* no other settings will come */
-		keeper_config(st, false);
+	const struct cluster *c = st->c;
 	bool named = c->leader_present && strcmp(c->leader, st->g->welcome.name) == 0 &&
 		     cluster_held_by_other(c, st->g->welcome.name) == NULL;
 	bool mine = c->leader_session[0] != '\0' && dcs_owns(st->dcs, c->leader_session);
-	st->namesake = named && !mine && !lineage_mine(st);
+	st->key_ended = lineage_has_ended(st);
+	st->namesake = named && !mine && !st->key_ended && !lineage_mine(st);
 	bool other_holder = lineage_holder_changed(st);
 	if (named && mine)
 		lineage_keep(st);
@@ -145,6 +137,21 @@ static void take_snapshot(struct store *st, struct cluster *c)
 		.revision = c->whole_to,
 		.timeline = cluster_known_timeline(c) };
 	keeper_event(st, &ev);
+}
+
+static void take_snapshot(struct store *st, struct cluster *c)
+{
+	mend_leader_name(st, c);
+	bool first = !st->fresh;
+	cluster_free(st->c);
+	st->c = c;
+	st->serial++;
+	st->fresh = true;
+	st->last_seen_s = clock_wall_us() / 1000000;
+	st->up->view(st->arg);
+	if (!st->keeper_configured) /* no other settings will come */
+		keeper_config(st, false);
+	store_judge_leader_key(st);
 	if (first)
 		log_info("first view of the cluster: leader=%s members=%u",
 			cluster_unlocked(c) ? "none" : c->leader, c->member_count);

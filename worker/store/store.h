@@ -25,6 +25,8 @@ struct store_claim {
 	void *arg;
 };
 
+#define LINEAGE_LINE_BYTES (LIMIT_NAME + 192)
+
 /* A value for /status that waits for the next write of the leader key. */
 struct store_key_status {
 	char *value; /* owned; NULL = none */
@@ -47,6 +49,9 @@ struct store {
 	bool fresh;	   /* it was read by this worker */
 	bool watch_current, reading;
 	char lineage[192]; /* lineage.c: the holding of the leader key that was this node's last */
+	/* The holding that the stop record names, "" = none; and whether the key still is that. */
+	char ended_holding[LINEAGE_LINE_BYTES];
+	bool key_ended;
 	char boot_id[64], holder[DCS_HOLDING]; /* the latter as of the last view */
 	bool namesake;	    /* another process of my name has the leader key, or had it */
 	bool wants_members; /* no leader, or a switchover runs: member keys matter at once */
@@ -105,6 +110,8 @@ void store_reconfigure(struct store *st);
 /* For a second client of the same DCS, which has no lease and reads other Citus groups. */
 void store_reader_config(struct store *st, int citus_group, struct dcs_config *out);
 void store_reread(struct store *st); /* the turn awaits it */
+/* Decides whose the leader key of the snapshot is, and tells the lease manager. */
+void store_judge_leader_key(struct store *st);
 /* An answer of the store that somebody read for himself; dropped when the watch has a newer one. */
 void store_take_read(struct store *st, struct cluster *c);
 bool store_is_newer(const struct store *st, const struct cluster *read); /* so it would drop it */

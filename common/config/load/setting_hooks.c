@@ -52,6 +52,17 @@ DERIVE_DEFAULT(last_leader_timeout)
 	return ttl_s(in);
 }
 
+/* One setting limits both waits for the last leader. Only their defaults differ. */
+READ(last_leader_timeout)
+{
+	struct settings *s = in;
+	int64_t given_s;
+	bool given = setting_parse(row, value, &given_s) && schema_in_range(row, given_s);
+	s->last_leader_timeout_ms = setting_number(row, from, in) * row->field.scale;
+	s->stopped_leader_timeout_ms =
+		at_least(s->last_leader_timeout_ms, given ? 0 : DEFAULT_STOPPED_LEADER_TIMEOUT_MS);
+}
+
 /* A value that is no Boolean keeps the slots, because a drop cannot be undone. */
 READ(keep_logical_slots)
 {

@@ -21,6 +21,7 @@ DERIVE_DEFAULT(nosync);
 DERIVE_DEFAULT(backup_max_age);
 
 READ(slot_wal_budget);
+READ(last_leader_timeout);
 READ(keep_logical_slots);
 READ(sync_mode);
 READ(fast_failover);

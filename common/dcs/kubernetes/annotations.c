@@ -12,14 +12,14 @@
 static const struct row {
 	const char *key;
 	enum kube_slot slot;
-	const char *note;      /* NULL: fields */
-	const char *fields[9]; /* ended with NULL */
-	unsigned json;	       /* a bit for each field that is JSON inside a text */
+	const char *note;	/* NULL: fields */
+	const char *fields[10]; /* ended with NULL */
+	unsigned json;		/* a bit for each field that is JSON inside a text */
 } rows[] = {
 	{ "leader", KUBE_LEADER, .note = "leader" },
 	{ "status", KUBE_LEADER, NULL,
 		{ "optime", "slots", "retain_slots", "timeline", "optime_timeline", "failsafe_ttl",
-			"logical_slots", "collations" },
+			"logical_slots", "collations", "optime_leader" },
 		1 << 1 | 1 << 2 | 1 << 6 | 1 << 7 },
 	{ "failsafe", KUBE_LEADER, .note = "failsafe" },
 	{ "config", KUBE_CONFIG, .note = "config" },

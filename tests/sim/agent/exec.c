@@ -58,6 +58,7 @@ static void write_status(struct sim *s, int node, uint64_t lsn)
 	if (!lsn && !n->patroni && n->pg.phase == PGP_STANDBY &&
 		worker_settings(s, node)->standby_cluster)
 		snprintf(op->lsn_standby, sizeof(op->lsn_standby), "%s", sim_name(node));
+	halt_put_last_leader(s, op, lsn != 0);
 	op->taken = exec_taken_timeline(s, node);
 	op->failsafe_ttl_ms = exec_failsafe_ttl_ms(s, node);
 	submit(s, node, op, false);
@@ -137,7 +138,9 @@ static uint64_t hash_parts(const struct member *m)
 	return (m->has_heartbeat ? heartbeat_id(m->heartbeat_key) << 24 : 0) +
 	       ((uint64_t)m->change_pending << 46) + ((uint64_t)m->vip_offer << 47) +
 	       ((uint64_t)m->collation_differs << 49) + ((uint64_t)m->service << 50) +
-	       ((uint64_t)m->cannot_reach[0] << 52) + ((uint64_t)m->checksum_failures << 61) +
+	       ((uint64_t)m->cannot_reach[0] << 52) + ((uint64_t)m->returning << 44) +
+	       ((uint64_t)m->stopped << 43) + ((uint64_t)m->streamed_from[0] << 35) +
+	       ((uint64_t)m->checksum_failures << 61) +
 	       (uint64_t)(m->restore_id * RESTORE_PART_COUNT + m->restore_part) * 1000003 +
 	       (uint64_t)(m->pg_upgrade_id * PGU_PART_COUNT + m->pg_upgrade_part);
 }
@@ -169,6 +172,9 @@ static void touch_member(struct sim *s, int node)
 	service_describe_member(n, m);
 	short_lease_describe_member(n, m);
 	m->vip_offer = w->vip.lease.offer;
+	m->returning = w->memory.timeline.returning;
+	m->stopped = w->memory.stop.done;
+	memcpy(m->streamed_from, w->memory.timeline.streamed_from, LIMIT_NAME);
 	m->checkpoint_pending = v.lock == LOCK_HELD && w->memory.rewind.state != REWIND_CHECKPOINT;
 	if ((w->task.kind == TASK_NONE || w->task.kind == TASK_PROMOTE) && v.sql->valid) {
 		m->timeline = v.sql->timeline;

@@ -264,10 +264,11 @@ struct sim_heir {
 struct sim_node {
 	int index;
 	struct sim_heir heir;
-	char lineage[48]; /* session of the leader key that this machine took last */
+	char lineage[48];	/* session of the leader key that this machine took last */
+	char ended_session[48]; /* the one that its stop record names */
 	bool on, vm_paused, removed;
 	bool halts, stays_off; /* faults/halt.c */
-	bool patroni; /* runs Patroni's rules */
+	bool patroni;	       /* runs Patroni's rules */
 	bool watchdog_armed, watchdog_broken, slots_copied;
 	enum ha_task orphan; /* a job whose worker died; faults/marks.c */
 	int orphan_from;

@@ -196,6 +196,7 @@ static int claim_timeline(struct sim *s, int node)
 		memcpy(op->lsn_standby, worker_cluster(n)->last_lsn_standby, LIMIT_NAME);
 		if (!op->lsn_tli && cluster_known_timeline(worker_cluster(n)) <= 1)
 			op->lsn_tli = 1;
+		sim_put(op->last_leader, LIMIT_NAME, sim_name(node));
 		op->taken = n->w.claimed_tli;
 		op->failsafe_ttl_ms = worker_cluster(n)->failsafe_ttl_ms;
 		t->claimed = HA_OUT_NONE;
@@ -319,6 +320,7 @@ static void write_position(struct sim *s, int node, uint64_t lsn)
 	op->leader_only = op->if_known = true;
 	op->lsn = lsn;
 	op->lsn_tli = s->branches[s->nodes[node].pg.branch].tli;
+	halt_put_last_leader(s, op, true);
 	op->taken = exec_taken_timeline(s, node);
 	op->failsafe_ttl_ms = exec_failsafe_ttl_ms(s, node);
 	w->task.position_until_ms = now + POSITION_MS;

@@ -170,6 +170,7 @@ void worker_snapshot(struct sim *s, int node, struct sim_snapshot *snap)
 	 * apart (Kubernetes). */
 	w->namesake = named && !mine && !traits_has(s, TRAIT_READERS) &&
 		      strcmp(lineage, snap->c.leader_session) != 0 &&
+		      strcmp(s->nodes[node].ended_session, snap->c.leader_session) != 0 &&
 		      w->keeper.lease_until_ms <= node_clock(s, node);
 	bool other_holder = strcmp(w->holder, snap->c.leader_session) != 0;
 	memcpy(w->holder, snap->c.leader_session, sizeof(w->holder));
@@ -441,6 +442,7 @@ void worker_event(struct sim *s, const struct sim_event *ev)
 	case EV_HEARTBEAT_REPORT: short_lease_take_report(s, ev->node); break;
 	default: break;
 	}
+	halt_record_stop(s, ev->node);
 	short_lease_follow(s, ev->node);
 	vip_follow(s, ev->node);
 }

@@ -14,7 +14,7 @@
 #define OPERATIONS_SHARE  10 /* one in so many of these seeds also runs with --operations */
 #define SHORT_LEASE_SHARE 25 /* and for one in so many, a seed with fast_failover runs */
 #define VIP_SHARE	  25 /* and one with a virtual IP */
-#define HALT_SHARE 10 /* the same for planned stops of everything */
+#define HALT_SHARE	  10 /* the same for planned stops of everything */
 
 struct run {
 	struct sim *sim;

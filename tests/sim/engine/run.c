@@ -2,6 +2,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/model/defaults.h"
 #include "tests/sim/sim.h"
 
 #define SHORT_COPIES_FROM                                                                          \
@@ -56,6 +57,7 @@ static void choose_settings(struct sim *s, struct rng *r)
 		.sync_node_count = 1,
 		.member_slots_ttl_ms = 1800000,
 		.last_leader_timeout_ms = 30000,
+		.stopped_leader_timeout_ms = DEFAULT_STOPPED_LEADER_TIMEOUT_MS,
 		.use_slots = true,
 		.use_pg_rewind = true,
 		.watchdog_margin_ms = 5000 };

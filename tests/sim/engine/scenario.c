@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/model/defaults.h"
 #include "tests/sim/sim.h"
 
 #define FILES_MAX 1000
@@ -245,6 +246,9 @@ void scenario_apply(struct sim *s, const struct sim_scenario *sc)
 	s->cfg.unanswered_per_mille = 0;
 	s->cfg.store_traits |= sc->store_traits;
 	s->settings[1] = sc->set;
+	s->settings[1].stopped_leader_timeout_ms = sc->set.last_leader_timeout_ms < 0
+							   ? DEFAULT_STOPPED_LEADER_TIMEOUT_MS
+							   : sc->set.last_leader_timeout_ms;
 	if (sc->set.last_leader_timeout_ms < 0)
 		s->settings[1].last_leader_timeout_ms = sc->set.ttl_ms;
 	if (sc->set.primary_outage_timeout_ms < 0)

@@ -38,6 +38,30 @@ void halt_tick(struct sim *s)
 	}
 }
 
+/* The model of put_last_leader() in worker/server/keys.c. */
+void halt_put_last_leader(const struct sim *s, struct sim_op *op, bool shut_down)
+{
+	const struct sim_node *n = &s->nodes[op->node];
+	if (n->patroni || worker_settings(s, op->node)->standby_cluster)
+		return;
+	bool wrote = shut_down || n->pg.phase == PGP_PRIMARY;
+	sim_put(op->last_leader, LIMIT_NAME,
+		wrote ? sim_name(op->node) : worker_cluster(n)->last_leader);
+	op->last_leader_stopped = shut_down && n->w.memory.demote.mode == DEMOTE_SHUTDOWN;
+}
+
+/* The model of worker/server/stop_record.c. The record is never removed here, so every later start
+ * is also one from a disk that was rolled back. */
+void halt_record_stop(struct sim *s, int node)
+{
+	struct sim_node *n = &s->nodes[node];
+	if (n->w.memory.request.shutdown_seen && !worker_settings(s, node)->pause &&
+		n->sup.guard.pm_state == PG_PROC_NONE && n->lineage[0] != '\0' &&
+		(n->w.task.kind == TASK_NONE || n->w.task.kind == TASK_DEMOTE) &&
+		keeper_lease_is_over(&n->w.keeper, node_clock(s, node)))
+		memcpy(n->ended_session, n->lineage, sizeof(n->ended_session));
+}
+
 void halt_check_kept(struct sim *s, const char *promise)
 {
 	int leader = dcs_leader_node(s);

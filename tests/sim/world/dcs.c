@@ -379,6 +379,8 @@ static enum dcs_outcome on_plain(struct sim *s, struct sim_op *op)
 		c->last_lsn = op->lsn;
 		c->last_lsn_timeline = op->lsn_tli;
 		memcpy(c->last_lsn_standby, op->lsn_standby, LIMIT_NAME);
+		memcpy(c->last_leader, op->last_leader, LIMIT_NAME);
+		c->last_leader_stopped = op->last_leader_stopped;
 		c->status_timeline = op->taken;
 		c->failsafe_ttl_ms = op->failsafe_ttl_ms;
 		s->dcs.status_version = c->revision + 1;

@@ -53,8 +53,10 @@ struct sim_op {
 	uint64_t lsn;	     /* status */
 	char lsn_standby[LIMIT_NAME]; /* ... which standby leader reports it, "" = none */
 	int64_t lsn_tli;	      /* ... on which timeline it lies, 0 = not told */
-	int64_t taken;		      /* ... number of a timeline (X80) */
-	int64_t failsafe_ttl_ms;      /* ... the leader's ttl in failsafe mode (X13) */
+	char last_leader[LIMIT_NAME]; /* ... who has led last (X290) */
+	bool last_leader_stopped;
+	int64_t taken;		 /* ... number of a timeline (X80) */
+	int64_t failsafe_ttl_ms; /* ... the leader's ttl in failsafe mode (X13) */
 	int quorum;
 	uint32_t names;				    /* voters or failsafe members: bit per node */
 	int8_t failover_leader, failover_candidate; /* -1 none */

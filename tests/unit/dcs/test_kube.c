@@ -29,22 +29,22 @@ static const struct {
 	{ "status", "{\"optime\":7,\"slots\":{\"a\":5},\"retain_slots\":[\"b\"]}",
 		"{'optime': '7', 'slots': '{\"a\":5}', 'retain_slots': '[\"b\"]', "
 		"'timeline': null, 'optime_timeline': null, 'failsafe_ttl': null, "
-		"'logical_slots': null, 'collations': null}" },
+		"'logical_slots': null, 'collations': null, 'optime_leader': null}" },
 	{ "status",
 		"{\"optime\":7,\"timeline\":4,\"optime_timeline\":\"3:7\",\"failsafe_ttl\":"
 		"30}",
 		"{'optime': '7', 'slots': null, 'retain_slots': null, 'timeline': '4', "
 		"'optime_timeline': '3:7', 'failsafe_ttl': '30', 'logical_slots': null, "
-		"'collations': null}" },
+		"'collations': null, 'optime_leader': null}" },
 	{ "status", "{\"collations\":{\"member\":\"a\"},\"logical_slots\":{\"a\":{\"lsn\":5}}}",
 		"{'optime': null, 'slots': null, 'retain_slots': null, 'timeline': null, "
 		"'optime_timeline': null, 'failsafe_ttl': null, "
 		"'logical_slots': '{\"a\":{\"lsn\":5}}', 'collations': "
-		"'{\"member\":\"a\"}'}" },
+		"'{\"member\":\"a\"}', 'optime_leader': null}" },
 	{ "status", "{\"optime\":7}",
 		"{'optime': '7', 'slots': null, 'retain_slots': null, 'timeline': null, "
 		"'optime_timeline': null, 'failsafe_ttl': null, 'logical_slots': null, "
-		"'collations': null}" },
+		"'collations': null, 'optime_leader': null}" },
 	{ "sync", "{\"leader\":\"a\",\"quorum\":1,\"sync_standby\":\"b,c\"}",
 		"{'leader': 'a', 'quorum': '1', 'sync_standby': 'b,c'}" },
 	{ "failover", "{}",

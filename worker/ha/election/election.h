@@ -4,9 +4,9 @@
  * 2. Check that this member's tags and WAL, /failsafe and /sync allow it to lead (rules D).
  * 3. Poll the other members, and yield to one with more WAL or a higher priority (D11).
  *    race_peers_allow() in eligibility/peers.c compares them.
- * 4. Wait for the last leader if this member lacks its WAL (X81), or after pgregentctl start
- *    (X202). Wait briefly for another standby if this member fails its service checks (X204),
- *    and longer if it is leaving the cluster (X231).
+ * 4. Wait for the last leader if this member may lack its WAL (X81, X290, X291), or after
+ *    pgregentctl start (X202). Wait briefly for another standby if this member fails its service
+ *    checks (X204), and longer if it is leaving the cluster (X231).
  * 5. Request the leader key (C2). The DCS grants it to one member, which leader.c then promotes.
  *
  * A member that fails a step, or cannot tell whether it may lead, follows the winner. During a
@@ -34,3 +34,6 @@ bool stopped_leader_awaited(struct step *s);
 bool last_leader_awaited(struct step *s);
 void last_leader_replaced(struct step *s);
 void last_leader_remember(struct step *s);
+
+/* returning.c */
+void returning_remember(struct step *s);

@@ -121,6 +121,12 @@ bool failsafe_promise_forgotten(struct step *s)
 		return false;
 	if (!in_map(s, s->v->name) || s->c->failsafe_count == 1)
 		return false; /* D9 */
+	/* Only another primary can have got an acknowledgement. If this member led until its stop,
+	 * and none was promoted since, there is none. */
+	if (s->m->timeline.returning == RETURNING_FROM_STOP &&
+		str_eq(s->c->last_leader, s->v->name) && my_timeline(s) > 0 &&
+		cluster_known_timeline(s->c) <= my_timeline(s))
+		return false;
 	plan_wake(s, until_ms);
 	plan_note(s, HA_LOG_INFO,
 		"waiting for one ttl after the start: this member may have sent a failsafe "

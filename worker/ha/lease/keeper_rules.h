@@ -179,6 +179,8 @@ bool keeper_busy(const struct keeper *k); /* whether a request to get the leader
 enum keeper_key { KEEPER_KEY_MINE, KEEPER_KEY_ASK, KEEPER_KEY_WAIT };
 enum keeper_key keeper_key_of(const struct keeper *k, int64_t now_ms);
 int64_t keeper_lease_until_ms(const struct keeper *k);
+/* Whether the supervisor, too, has no lease under which it would let a primary run. */
+bool keeper_lease_is_over(const struct keeper *k, int64_t now_ms);
 /* Returns when the primary must be demoted unless its lease is renewed, or 0 without a lease. */
 int64_t keeper_gentle_ms(const struct keeper *k);
 /* Whether an HA cycle chose to keep the key within the last 2 * loop_wait + retry_timeout. A worker

@@ -178,3 +178,8 @@ enum ha_lock keeper_lock(const struct keeper *k, int64_t now_ms)
 	}
 	return LOCK_NONE;
 }
+
+bool keeper_lease_is_over(const struct keeper *k, int64_t now_ms)
+{
+	return keeper_lease_until_ms(k) <= now_ms && k->acked_until_ms <= now_ms;
+}

@@ -46,11 +46,24 @@ static bool rule_duplicate_name(struct step *s)
 		s->v->name);
 }
 
+/* Finishes the release that the stop of the previous agent could not deliver. Where taking a key
+ * over gives it a new holder, this is not reached. With etcd v2 it does not, so a copy of this disk
+ * could take over the same key, and no primary may run under it (X292, S1). */
+static bool releases_ended_key(struct step *s)
+{
+	if (!s->v->key_ended || s->v->lock != LOCK_HELD || s->primary)
+		return false;
+	plan_release(s);
+	return plan_done(s, RULE_X292, "releasing the leader key from before this agent's start");
+}
+
 /* If the leader key names this member, moves the key from the previous worker's lease to this
  * worker's. A key that another member's session holds is left alone. This rule runs early, because
  * later rules demote the primary if this worker does not hold the key (X2). */
 bool rule_adopt_key(struct step *s)
 {
+	if (releases_ended_key(s))
+		return true;
 	if (s->v->lock != LOCK_NONE || s->v->store == STORE_FAILING ||
 		!str_eq(s->c->leader, s->v->name) || !s->c->leader_present)
 		return false;

@@ -2,7 +2,9 @@
 #include "worker/server/task/task_events.h"
 
 #include "common/core/clock.h"
+#include "common/core/str.h"
 #include "common/core/utf8.h"
+#include "worker/postgres/operations/rewind/divergence_check.h"
 
 const char *task_label(enum ha_task task)
 {
@@ -45,6 +47,30 @@ void task_record_start(struct server *srv, const struct task_order *order)
 			.rule = order->rule);
 }
 
+void task_note_diverged_wal(struct server *srv, const struct seq_divergence_check *check)
+{
+	if (check->verdict == DIVERGENCE_UNKNOWN)
+		return;
+	srv->diverged_wal.lsn = check->fork;
+	srv->diverged_wal.commits = check->verdict == DIVERGENCE_NONE ? 0 : check->commits;
+}
+
+/* A failed pg_rewind may be followed by a base backup, which then discards the same WAL. */
+static void record_discarded_commits(struct server *srv)
+{
+	enum ha_task task = srv->task;
+	int64_t commits = srv->diverged_wal.commits;
+	char lsn[20] = "?";
+	if (commits == 0 || (task != TASK_REWIND && task != TASK_REINIT && task != TASK_CLONE))
+		return;
+	if (srv->diverged_wal.lsn != 0)
+		str_from_lsn(srv->diverged_wal.lsn, lsn);
+	event(srv->g, EVENT_COMMITS_DISCARDED, .operation = task_label(task), .lsn = lsn,
+		.count = commits > 0 ? commits : 0,
+		.reason = commits > 0 ? "" : "they could not be counted");
+	srv->diverged_wal.commits = 0;
+}
+
 void task_record_end(struct server *srv, const struct co *co)
 {
 	utf8_copy(srv->failure.of_rewind_check, sizeof(srv->failure.of_rewind_check),
@@ -54,6 +80,8 @@ void task_record_end(struct server *srv, const struct co *co)
 	event(srv->g, co->result_ok ? EVENT_OPERATION_FINISHED : EVENT_OPERATION_FAILED,
 		.operation = task_label(srv->task), .reason = co->result_text,
 		.duration_ms = clock_boot_ms() - srv->task_since_ms);
+	if (co->result_ok)
+		record_discarded_commits(srv);
 	if (co->cancelled)
 		return;
 	/* A rewind that waits for disk space has not failed. The HA cycle reports that wait

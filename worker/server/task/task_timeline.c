@@ -8,6 +8,7 @@
 
 #include "common/core/clock.h"
 #include "common/core/str.h"
+#include "common/dcs/decode_parts.h"
 #include "common/ext/json.h"
 #include "worker/ha/lease/keeper_state.h"
 #include "worker/postgres/operations/lifecycle/control.h"
@@ -51,6 +52,15 @@ void timeline_put_standby_position(const struct server *srv, json_t *status)
 		json_object_set_new(status, "optime_timeline",
 			json_sprintf("%" PRId64 ":%" PRIu64 ":%s", f->timeline, pg_sql_position(f),
 				srv->g->welcome.name));
+}
+
+void timeline_put_leader(json_t *status, const char *name, bool stopped)
+{
+	uint64_t lsn = decode_lsn(json_object_get(status, "optime"));
+	if (name[0] != '\0')
+		json_object_set_new(status, "optime_leader",
+			json_sprintf(
+				"%" PRIu64 ":%s:%s", lsn, stopped ? "stopped" : "running", name));
 }
 
 static void on_claimed(const struct dcs_event *e, void *arg)
@@ -106,6 +116,8 @@ static char *status_with_claim(const struct server *srv, int64_t tli)
 		o = json_pack("{s:I}", "optime", (json_int_t)pg_sql_position(&srv->probe.facts));
 	}
 	put_at_least(srv, o, tli);
+	/* The DCS may be gone before this member writes /status as a primary. */
+	timeline_put_leader(o, srv->g->welcome.name, false);
 	if (c->last_lsn_timeline == 0 && cluster_known_timeline(c) <= 1)
 		timeline_put_position(o, 1, c->last_lsn);
 	return json_compact(o);

@@ -43,17 +43,17 @@ static void tell(struct pgctx *p, enum told what, const char *fmt, ...)
 	memcpy(p->rewind_told[what], text, sizeof(text));
 }
 
-static void run_waldump(struct seq_divergence_check *s)
+static void run_waldump(struct seq_divergence_check *s, uint64_t start_lsn, const char *option)
 {
 	AUTO(host_cmd) cmd = HOST_CMD_INIT;
 	char program[LIMIT_PATH], lsn[20];
 	bool ok = pgctx_program(s->p, "pg_waldump", program, sizeof(program));
-	str_from_lsn(s->local.lsn, lsn);
+	str_from_lsn(start_lsn, lsn);
 	host_cmd_arg(&cmd, program);
 	host_cmd_argf(&cmd, "--path=%s/pg_wal", s->p->data_dir);
 	host_cmd_argf(&cmd, "--timeline=%lld", (long long)s->local.timeline);
 	host_cmd_argf(&cmd, "--start=%s", lsn);
-	host_cmd_arg(&cmd, "--limit=2");
+	host_cmd_arg(&cmd, option);
 	host_cmd_env(&cmd, "LC_ALL", "C");
 	if (ok)
 		co_job(&s->part, "pg_waldump", &cmd, JOB_KEEP_STDOUT, 30000, 1000);
@@ -253,7 +253,7 @@ static void timelines_step(struct co *co)
 	s->verdict = by_timelines(s);
 	if (s->verdict != DIVERGENCE_UNKNOWN)
 		CO_RETURN(co, true, "done");
-	run_waldump(s);
+	run_waldump(s, s->local.lsn, "--limit=2");
 	CO_WAIT(co);
 	take_checkpoint_end(s);
 	CO_RETURN(co, s->verdict != DIVERGENCE_UNKNOWN,
@@ -302,6 +302,18 @@ static void before_fork_step(struct co *co)
 			co->note);
 	if (s->wal.result == SAMEWAL_OTHER)
 		s->verdict = DIVERGENCE_TWIN;
+	CO_END(co);
+}
+
+/* pg_waldump ends with an error at the end of the WAL, after it has printed its table. */
+static void count_commits_step(struct co *co)
+{
+	struct seq_divergence_check *s = check_of(co);
+	CO_BEGIN(co);
+	run_waldump(s, s->fork, "--stats=record");
+	CO_WAIT(co);
+	s->commits = waldump_commits(buf_str(&co->data));
+	CO_RETURN(co, true, "done");
 	CO_END(co);
 }
 
@@ -372,6 +384,7 @@ void seq_divergence_check_step(struct co *co)
 	s->began_ms = clock_boot_ms();
 	s->verdict = DIVERGENCE_UNKNOWN;
 	s->fork = s->ended_timeline = 0;
+	s->commits = -1;
 	s->other_branch = false;
 	s->local.p = s->p;
 	co_call(co, &s->local.co, seq_local_position_step);
@@ -396,6 +409,10 @@ void seq_divergence_check_step(struct co *co)
 		   !s->other_branch && s->local.control.files.own_wal &&
 		   s->local.timeline < s->leader_timeline) {
 		co_call(co, &s->part, before_fork_step);
+		CO_WAIT(co);
+	}
+	if (co->ok && s->verdict == DIVERGENCE_REWINDABLE && s->fork != 0 && s->evidence == NULL) {
+		co_call(co, &s->part, count_commits_step);
 		CO_WAIT(co);
 	}
 	if (co->ok)

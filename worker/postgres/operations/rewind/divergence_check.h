@@ -23,7 +23,8 @@ struct seq_divergence_check {
 	struct evidence *evidence;
 	/* results */
 	enum divergence verdict;
-	uint64_t fork; /* where the histories part; 0 = nowhere, or not known */
+	uint64_t fork;	 /* where the histories part; 0 = nowhere, or not known */
+	int64_t commits; /* in the local WAL after fork; -1 = not counted */
 	/* The latest local timeline that has ended in the source's history; 0 = none. */
 	uint32_t ended_timeline;
 	struct seq_local_position local;

@@ -104,3 +104,27 @@ uint64_t waldump_checkpoint_end(const char *out_text, const char *err_text, uint
 		return 0;
 	return str_ends(p, "got 0") || strstr(p, ", got 0\n") != NULL ? next : 0;
 }
+
+/* Transaction/COMMIT                             3 ( 60.00)                  102 ( 12.50) ... */
+int64_t waldump_commits(const char *out_text)
+{
+	static const char *const kinds[] = { "\nTransaction/COMMIT ",
+		"\nTransaction/COMMIT_PREPARED " };
+	int64_t sum = 0;
+	if (strstr(out_text, "\nTotal ") == NULL)
+		return -1;
+	/* A kind has a row for each combination of its flags. */
+	for (unsigned i = 0; i < ARRAY_LEN(kinds); i++) {
+		for (const char *p = out_text; (p = strstr(p, kinds[i])) != NULL;) {
+			char digits[16];
+			int64_t n;
+			p += strlen(kinds[i]);
+			p += strspn(p, " ");
+			if (!str_copy_n(digits, sizeof(digits), p, strspn(p, "0123456789")) ||
+				!str_to_i64(digits, &n))
+				return -1;
+			sum += n;
+		}
+	}
+	return sum;
+}

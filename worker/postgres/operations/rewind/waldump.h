@@ -18,3 +18,6 @@ MUST_USE bool waldump_record(const char *out_text, struct waldump_record *out);
  * exactly one record printed and one error that names the position where the next one is missing. 0
  * = not understood (means: rewind is needed). */
 uint64_t waldump_checkpoint_end(const char *out_text, const char *err_text, uint64_t lsn);
+/* The commits in the table of --stats=record, including those of prepared transactions. -1 = the
+ * output has no such table. */
+int64_t waldump_commits(const char *out_text);
