@@ -136,6 +136,9 @@ static bool another_was_there(const struct step *s)
  * stop counts as a sign of it too (X290). */
 static bool follows_planned_stop(const struct step *s)
 {
+	/* pgregentctl start needs --without-leader if that leader is absent (X202). */
+	if (s->m->stop.leader[0] != '\0')
+		return false;
 	return lacks_wal_of_stop(s) ||
 	       (s->m->timeline.returning == RETURNING_FROM_STOP && !another_was_there(s));
 }
