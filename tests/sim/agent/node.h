@@ -196,8 +196,8 @@ struct sim_worker {
 	uint32_t session, old_session, next_id;
 	int64_t store_ttl_ms; /* told to the store: lease of that length */
 	bool session_asked;
-	bool namesake, first_lease; /* as in struct ha_view */
-	char holder[48];	    /* of the leader key, in the last view */
+	bool namesake, key_ended, first_lease; /* as in struct ha_view */
+	char holder[48];		       /* of the leader key, in the last view */
 	struct sim_request requests[SIM_REQUESTS];
 	/* the turn */
 	bool stepping; /* a plan is being carried out, or its answer is awaited */

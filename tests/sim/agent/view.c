@@ -259,6 +259,7 @@ void view_build(struct sim *s, int node, struct ha_view *v, const struct ha_resu
 			   : STORE_OK;
 	v->lock = keeper_lock(&w->keeper, now);
 	v->namesake = w->namesake;
+	v->key_ended = w->key_ended;
 	v->first_lease = w->first_lease;
 	v->lock_busy = keeper_busy(&w->keeper);
 	v->lease_until_ms = keeper_lease_until_ms(&w->keeper);

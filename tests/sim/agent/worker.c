@@ -166,11 +166,14 @@ void worker_snapshot(struct sim *s, int node, struct sim_snapshot *snap)
 	char *lineage = s->nodes[node].lineage;
 	if (mine)
 		memcpy(lineage, snap->c.leader_session, sizeof(s->nodes[node].lineage));
+	/* Without sessions, a key that is taken over stays the same holding (etcd v2). */
+	w->key_ended = named && !traits_has(s, TRAIT_READERS) &&
+		       (strcmp(s->nodes[node].ended_session, snap->c.leader_session) == 0 ||
+			       (w->key_ended && traits_has(s, TRAIT_NO_SESSION)));
 	/* Where the readers judge whether a key has ended, the store tells machines of one name
 	 * apart (Kubernetes). */
 	w->namesake = named && !mine && !traits_has(s, TRAIT_READERS) &&
-		      strcmp(lineage, snap->c.leader_session) != 0 &&
-		      strcmp(s->nodes[node].ended_session, snap->c.leader_session) != 0 &&
+		      strcmp(lineage, snap->c.leader_session) != 0 && !w->key_ended &&
 		      w->keeper.lease_until_ms <= node_clock(s, node);
 	bool other_holder = strcmp(w->holder, snap->c.leader_session) != 0;
 	memcpy(w->holder, snap->c.leader_session, sizeof(w->holder));

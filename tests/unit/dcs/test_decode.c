@@ -156,6 +156,25 @@ static void test_position_of_a_standby_leader(void **state)
 	cluster_free(c);
 }
 
+static void test_position_leader(void **state)
+{
+	(void)state;
+	static const struct {
+		const char *value, *leader;
+		bool stopped;
+	} rows[] = { { "{\"optime\":7,\"optime_leader\":\"7:running:a:b\"}", "a:b", false },
+		{ "{\"optime\":\"7\",\"optime_leader\":\"7:stopped:a\"}", "a", true },
+		{ "{\"optime\":77,\"optime_leader\":\"7:stopped:a\"}", "", false },
+		{ "{\"optime\":7,\"optime_leader\":\"7:stopped:\"}", "", false },
+		{ "{\"optime\":7,\"optime_leader\":7}", "", false } };
+	for (unsigned i = 0; i < ARRAY_LEN(rows); i++) {
+		struct cluster *c = one("status", rows[i].value);
+		assert_string_equal(c->last_leader, rows[i].leader);
+		assert_int_equal(c->last_leader_stopped, rows[i].stopped);
+		cluster_free(c);
+	}
+}
+
 static void test_status(void **state)
 {
 	(void)state;
@@ -469,6 +488,7 @@ int main(void)
 		cmocka_unit_test(test_failsafe_ttl),
 		cmocka_unit_test(test_position_of_a_standby_leader),
 		cmocka_unit_test(test_position_timeline),
+		cmocka_unit_test(test_position_leader),
 		cmocka_unit_test(test_failover),
 		cmocka_unit_test(test_slot_reports),
 		cmocka_unit_test(test_sync),

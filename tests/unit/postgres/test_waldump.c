@@ -135,11 +135,27 @@ static void test_controldata(void **state)
 	assert_false(controldata_state("running", &s));
 }
 
+static void test_commits(void **state)
+{
+	(void)state;
+#define HEAD  "Type                          N      (%)\n----                          -      ---\n"
+#define TOTAL "                       --------\nTotal                        40\n"
+	assert_int_equal(waldump_commits(HEAD "XLOG/CHECKPOINT_SHUTDOWN  1 (100.00)\n" TOTAL), 0);
+	assert_int_equal(waldump_commits(HEAD "Transaction/COMMIT           12 ( 30.00)\n"
+					      "Transaction/ABORT             5 ( 12.50)\n"
+					      "Transaction/COMMIT_PREPARED   1 (  2.50)\n"
+					      "Transaction/COMMIT            2 (  5.00)\n" TOTAL),
+		15);
+	assert_int_equal(waldump_commits(HEAD "Transaction/COMMIT           12 ( 30.00)\n"), -1);
+	assert_int_equal(waldump_commits(""), -1);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_records),
 		cmocka_unit_test(test_checkpoint_end),
+		cmocka_unit_test(test_commits),
 		cmocka_unit_test(test_controldata),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);

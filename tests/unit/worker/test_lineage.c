@@ -122,12 +122,37 @@ static void test_store_tells(void **state)
 
 #define T(fn) cmocka_unit_test_setup_teardown(fn, set_up, tear_down)
 
+/* The record of a stop counts on any machine, but only for that one key, and in that name. */
+static void test_stop_record(void **state)
+{
+	(void)state;
+	struct node *n = node_new(dir, "s7"), *next = node_new("/nonexistent", "s7");
+	struct node *both[] = { n, next };
+	for (unsigned i = 0; i < ARRAY_LEN(both); i++) {
+		both[i]->store.fresh = both[i]->c.leader_present = true;
+		both[i]->c.leader[0] = both[i]->g.welcome.name[0] = 'a';
+	}
+	assert_false(lineage_describe_own(&n->store, next->store.ended_holding));
+	assert_false(lineage_has_ended(&next->store));
+	lineage_keep(&n->store);
+	assert_true(lineage_describe_own(&n->store, next->store.ended_holding));
+	assert_true(lineage_has_ended(&next->store));
+	next->c.leader[0] = next->g.welcome.name[0] = 'b';
+	assert_false(lineage_has_ended(&next->store));
+	next->c.leader[0] = next->g.welcome.name[0] = 'a';
+	next->c.leader_session[1] = '8';
+	assert_false(lineage_has_ended(&next->store));
+	free(n);
+	free(next);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		T(test_next_worker),
 		T(test_machine_started_anew),
 		T(test_lease_in_force),
+		T(test_stop_record),
 		T(test_store_tells),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -502,13 +502,13 @@ static void test_compared_before_it_follows(void **state)
 }
 
 /* The view shows the new key when the race ends: who led before is not forgotten. */
-static void expect_reason(const char *stepped_down, const char *reason)
+static void expect_reason(const char *stepped_down, int ahead_bytes, const char *reason)
 {
 	struct fx *f = fx_new();
 	fx_as_replica(f);
 	f->set.last_leader_timeout_ms = 30000;
 	f->c.status_present = true;
-	f->c.last_lsn = 2000;
+	f->c.last_lsn = pg_sql_position(&f->sql) + (uint64_t)ahead_bytes;
 	f->sql.receiver_streaming = true;
 	fx_run(f);
 	f->sql.receiver_streaming = false;
@@ -525,10 +525,12 @@ static void expect_reason(const char *stepped_down, const char *reason)
 static void test_reason(void **state)
 {
 	(void)state;
-	expect_reason("demoted self rule=J2",
+	expect_reason("demoted self rule=J2", 1000,
 		"failover: PostgreSQL of b was stopped: demoted self rule=J2");
-	expect_reason("shutting down, stopping PostgreSQL rule=1.15",
+	expect_reason("shutting down, stopping PostgreSQL rule=1.15", -120,
 		"switchover from b, whose agent was stopped");
+	expect_reason("shutting down, stopping PostgreSQL rule=1.15", 1000,
+		"failover: b was stopped, and its last WAL is unconfirmed");
 }
 
 static void test_setting(void **state)
@@ -551,6 +553,8 @@ static void test_setting(void **state)
 		assert_int_equal(dynamic_settings(doc, NULL, false, false, &s, &err), ERR_OK);
 		if (s.last_leader_timeout_ms != rows[i].ms)
 			fail_msg("%s: %lld", rows[i].doc, (long long)s.last_leader_timeout_ms);
+		bool by_default = rows[i].ms == s.ttl_ms;
+		assert_int_equal(s.stopped_leader_timeout_ms, by_default ? 600000 : rows[i].ms);
 		settings_done(&s);
 	}
 }
