@@ -263,8 +263,11 @@ bool last_leader_awaited(struct step *s)
 	INVARIANT(fits);
 	t->wait = w.cause;
 	t->wait_limit_ms = w.limit_ms;
-	int64_t again_ms =
-		now_ms + (now_ms - t->behind_since_ms < LOOK_SOON_FOR ? LOOK_SOON_MS : LOOK_MS);
+	/* Each look polls the absent leader, and logs that it does not respond. */
+	int64_t waited_ms = now_ms - t->behind_since_ms;
+	int64_t again_ms = now_ms + (waited_ms < LOOK_SOON_FOR		 ? LOOK_SOON_MS
+					    : waited_ms < s->set->ttl_ms ? LOOK_MS
+									 : s->set->loop_wait_ms);
 	plan_wake(s, again_ms < until_ms ? again_ms : until_ms);
 	return report_wait(s, &w, leader);
 }
