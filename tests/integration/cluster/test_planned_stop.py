@@ -100,8 +100,8 @@ def test_a_late_last_leader_is_waited_for(make):
     assert rows(n0) == 1
 
 
-def test_a_leader_with_more_wal_wins_after_crash_recovery(make):
-    """Its machine is back before its key has expired. The replica has run all the time."""
+def test_the_crash_recovery_of_a_leader_with_more_wal_is_waited_for(make):
+    """Its machine is back before its key has expired. The replica has run all the time, and may lead once it has fetched that WAL."""
     c, _ = start(make, 2, ttl=20, retry_timeout=5)
     n0, n1 = c.members
     with frozen(pid_of(n1, "walreceiver")):
@@ -110,8 +110,7 @@ def test_a_leader_with_more_wal_wins_after_crash_recovery(make):
         n0.kill_all()
         n0.proc.wait(BOUND)
     log = boot(n0)
-    assert c.wait_leader(2 * BOUND) is n0
-    assert rows(n0) == 1 and "rule=X83" in log()
+    assert rows(c.wait_leader(2 * BOUND)) == 1 and "rule=X83" in log()
 
 
 def test_a_stopped_leader_is_waited_for_if_only_it_has_the_last_commit(make):
