@@ -1,5 +1,6 @@
 #include "common/model/may_lead.h"
 
+#include "common/core/str.h"
 #include "common/model/ha_view.h"
 
 static unsigned sync_obstacle(const struct cluster *c, const struct settings *set, const char *name)
@@ -12,6 +13,22 @@ static unsigned sync_obstacle(const struct cluster *c, const struct settings *se
 	if (mode != SYNC_QUORUM && c->sync_quorum == 0)
 		return LEAD_NOT_SYNCHRONOUS;
 	return c->sync_voter_count == 0 ? LEAD_NO_VOTERS : 0;
+}
+
+bool lead_trusts_sync(const struct settings *set, const struct pg_sql *own)
+{
+	return set->managed && settings_sync_mode(set) != SYNC_OFF &&
+	       !str_eq(own->synchronous_commit, "off") && !str_eq(own->synchronous_commit, "local");
+}
+
+/* Whether this standby can win the leader race only with every acknowledged commit: /sync names it,
+ * or it needs the quorum's votes. The last leader is left out, because it lags behind its own LSN
+ * only if it has lost data. /sync says nothing of WAL that a standby leader has received. */
+static bool sync_vouches_for(const struct cluster *c, const struct settings *set, const char *name)
+{
+	return c->sync_leader[0] != '\0' && c->sync_voter_count > 0 &&
+	       c->last_lsn_standby[0] == '\0' && !str_eq_nocase(c->sync_leader, name) &&
+	       sync_obstacle(c, set, name) == 0;
 }
 
 unsigned lead_obstacles(
@@ -27,7 +44,8 @@ unsigned lead_obstacles(
 	if (m->watchdog_failed)
 		found |= LEAD_NO_WATCHDOG;
 	if (m->leader_lsn > m->lsn &&
-		m->leader_lsn - m->lsn > (uint64_t)set->maximum_lag_on_failover)
+		m->leader_lsn - m->lsn > (uint64_t)set->maximum_lag_on_failover &&
+		!(m->trusts_sync && sync_vouches_for(c, set, m->name)))
 		found |= LEAD_LAG;
 	if (m->collation_differs && !cluster_failover_names(c, m->name))
 		found |= LEAD_COLLATION;

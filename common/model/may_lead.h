@@ -14,6 +14,7 @@ struct candidate {
 	bool watchdog_failed;  /* it requires a watchdog, and has none that works */
 	bool diverged;
 	bool collation_differs;
+	bool trusts_sync; /* see lead_trusts_sync() */
 	uint64_t lsn;
 	/* The last leader's LSN, against which the lag is measured. If the cluster has left that
 	 * leader's timeline, the LSN is capped at the timeline switch. */
@@ -47,6 +48,10 @@ unsigned lead_obstacles(
 /* Whether a switchover to this member is refused, because it has checksum failures, and the leader
  * or a member that could be elected has none (X310). */
 bool lead_yields_to_sound_member(const struct cluster *c, const char *name);
+struct pg_sql;
+/* Whether lag is ignored where /sync shows that no acknowledged commit is lost (X300). Only
+ * clusters of pgregent init depart from Patroni in this. own: the state of the local server. */
+bool lead_trusts_sync(const struct settings *set, const struct pg_sql *own);
 struct ha_peer;
 /* Builds a candidate from a member's response to a poll, and from its member key. */
 struct candidate candidate_of_peer(const struct cluster *c, const struct ha_peer *p);

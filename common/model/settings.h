@@ -26,6 +26,7 @@ struct ignore_slot {
 
 struct settings {
 	bool from_dcs; /* not from bootstrap.dcs or patroni.dynamic.json */
+	bool managed;  /* raft.managed: the cluster is one of pgregent init */
 	int64_t ttl_ms, loop_wait_ms, retry_timeout_ms;
 	int64_t maximum_lag_on_failover; /* bytes */
 	int64_t maximum_lag_on_syncnode; /* bytes; <= 0 off */

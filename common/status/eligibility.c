@@ -71,12 +71,13 @@ static void describe(const struct cluster *c, const struct settings *set, struct
 }
 
 void eligibility_of_standby(const struct cluster *c, const struct settings *set, const char *name,
-	uint64_t lsn, int64_t timeline, struct obstacle *out)
+	const struct pg_sql *own, int64_t timeline, struct obstacle *out)
 {
 	describe(c, set,
 		(struct candidate){ .name = name,
 			.nofailover = set->tags.nofailover,
-			.lsn = lsn,
+			.trusts_sync = lead_trusts_sync(set, own),
+			.lsn = pg_sql_position(own),
 			.timeline = timeline },
 		out);
 }

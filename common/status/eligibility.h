@@ -2,6 +2,7 @@
  * common/model/may_lead.h judges it, here by the facts in the DCS. No I/O. */
 #pragma once
 #include "common/model/cluster.h"
+#include "common/model/pgstate.h"
 #include "common/model/settings.h"
 #include "common/status/catalogue.h"
 
@@ -16,7 +17,7 @@ void eligibility_of_member(const struct cluster *c, const struct settings *set,
 	const struct member *m, struct obstacle *out);
 /* For this member as a running standby, whose LSN and timeline are known exactly. */
 void eligibility_of_standby(const struct cluster *c, const struct settings *set, const char *name,
-	uint64_t lsn, int64_t timeline, struct obstacle *out);
+	const struct pg_sql *own, int64_t timeline, struct obstacle *out);
 /* How far an LSN is behind the one that the leader last wrote to the DCS. */
 int64_t eligibility_lag_bytes(const struct cluster *c, uint64_t lsn);
 /* The synchronous standbys of /sync, separated by commas. */

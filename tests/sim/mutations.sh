@@ -137,6 +137,7 @@ race: failover_priority is ignored | worker/ha/eligibility/peers.c | if (p->posi
 race: a paused cluster elects (D5) | worker/ha/election/race.c | if (s->paused || (found & LEAD_NOFAILOVER)) | if (found & LEAD_NOFAILOVER)
 race: a non-voter may take over by request (D7; X69 behind it) | worker/ha/election/race.c | if (s->c->failover_leader[0] != '\0' && s->sync_active && | if (false && | worker/ha/election/manual_race.c | (X69, S15). */@@NL@@		if (s->c->failover_leader[0] | */@@NL@@		if (false && s->c->failover_leader[0]
 handover: the key goes without the last record (S15) | worker/ha/switchover/switchover.c | a->task.demote.release_regardless = s->c->failover_leader[0] == '\0' || s->standby; | a->task.demote.release_regardless = true;
+race: lag bars a standby with every commit (X300) | common/model/may_lead.c | return set->managed && | return false &&
 handover: maximum_lag is ignored | worker/ha/eligibility/successors.c | else if (found & LEAD_LAG) | else if (false)
 handover: nofailover is ignored (in list and answers) | worker/ha/eligibility/successors.c | p->tags.nofailover || p->api_url[0] == '\0') | p->api_url[0] == '\0') | worker/ha/eligibility/peers.c | m.leader_lsn = | m.nofailover = false; m.leader_lsn =
 handover: one vote is enough to hand over | worker/ha/eligibility/successors.c | return s->quorum_active && !named ? (unsigned)s->c->sync_quorum + 1 : 1; | return 1; (void)named;

@@ -256,7 +256,7 @@ static void remember_race(struct explain *ex)
 		obstacle = (struct obstacle){ .id = CONDITION_INELIGIBLE_DOWN,
 			.fields.state = state_without_facts(ex) };
 	else
-		eligibility_of_standby(ex->store->c, set, ex->g->welcome.name, pg_sql_position(f),
+		eligibility_of_standby(ex->store->c, set, ex->g->welcome.name, f,
 			observe_timeline(ex->server), &obstacle);
 	if (obstacle.id != ENTRY_NONE) {
 		json_auto_t *fields = entry_fields(obstacle.id, &obstacle.fields);

@@ -88,7 +88,7 @@ static void detect_own_obstacle(struct explain *ex)
 	} else if (last_leader[0] != '\0' && !set->tags.nofailover) {
 		report_wait_for_last_leader(ex);
 	} else {
-		eligibility_of_standby(ex->store->c, set, ex->g->welcome.name, pg_sql_position(f),
+		eligibility_of_standby(ex->store->c, set, ex->g->welcome.name, f,
 			observe_timeline(ex->server), &obstacle);
 		if (obstacle.id == ENTRY_NONE) {
 			obstacle.id = CONDITION_INELIGIBLE;

@@ -97,6 +97,8 @@ static void check_lag(struct sim *s, int node, const struct sim_branch *b)
 				 s->checks.won_on_request_tli == s->checks.max_tli);
 	if (check_in_pause(s) || requested || !c->status_present)
 		return;
+	if (set->managed && (settings_sync_mode(set) != SYNC_OFF || !check_settled(s)))
+		return; /* S4 judges what this promotion loses (X300). */
 	/* The remote primary has given up that WAL, not this election. */
 	for (int16_t i = b->parent; i >= 0; i = s->branches[i].parent)
 		if (s->branches[i].node < 0 && s->branches[i].tli > c->last_lsn_timeline &&

@@ -122,12 +122,13 @@ static bool read_setting(struct sim_scenario *sc, const char *key, const char *v
 		const char *key;
 		bool *flag;
 	} flags[] = { { "strict", &set->sync_strict }, { "failsafe", &set->failsafe_mode },
-		{ "check_timeline", &set->check_timeline }, { "empty", &sc->empty },
-		{ "bootstrap", &set->have_bootstrap }, { "custom", &set->custom_bootstrap },
-		{ "no_leader", &set->no_leader_methods }, { "standby", &set->standby_cluster },
-		{ "remote", &sc->remote }, { "unkind", &sc->unkind },
-		{ "archiving", &sc->archiving }, { "short_copies", &sc->short_copies },
-		{ "logical_slots", &sc->logical_slots }, { "use_pg_rewind", &set->use_pg_rewind },
+		{ "managed", &set->managed }, { "check_timeline", &set->check_timeline },
+		{ "empty", &sc->empty }, { "bootstrap", &set->have_bootstrap },
+		{ "custom", &set->custom_bootstrap }, { "no_leader", &set->no_leader_methods },
+		{ "standby", &set->standby_cluster }, { "remote", &sc->remote },
+		{ "unkind", &sc->unkind }, { "archiving", &sc->archiving },
+		{ "short_copies", &sc->short_copies }, { "logical_slots", &sc->logical_slots },
+		{ "use_pg_rewind", &set->use_pg_rewind },
 		{ "remove_on_diverged", &set->remove_on_diverged } };
 	for (unsigned i = 0; i < sizeof(times) / sizeof(times[0]); i++)
 		if (strcmp(key, times[i].key) == 0) {

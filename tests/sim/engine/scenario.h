@@ -9,7 +9,7 @@
  *   standby 0|1  remote 0|1  archiving 0|1    no_leader 0|1 (replicas from a backup)
  *   short_copies 0|1 (what was rewound needs WAL of its leader)
  *   logical_slots 0|1    patroni NODE (it runs Patroni's rules; asynchronous clusters only)
- *   fast_failover S    vip leader|pooler
+ *   fast_failover S    vip leader|pooler    managed 0|1 (a cluster of pgregent init)
  *   fault KIND at S [for S] [on NODE|leader|holder] [arg N]
  *   last_leader_timeout S (one ttl unless given)    outage_timeout S    unkind 0|1
  *   expect kept (the leader at the end has every acknowledged commit)

@@ -242,6 +242,48 @@ static void test_took_over_in_failsafe_mode(void **state)
 	}
 }
 
+/* X300: the leader's LSN in /status is far ahead of all standbys. */
+static void test_lag_of_a_standby_with_every_commit(void **state)
+{
+	(void)state;
+	static const struct {
+		const char *what, *sync_leader, *voters, *commit;
+		enum sync_mode mode;
+		int quorum;
+		bool managed, c_responds, wins;
+	} rows[] = {
+		{ "the quorum votes", "b", "ac", "on", SYNC_QUORUM, 1, true, true, true },
+		{ "a vote is missing", "b", "ac", "on", SYNC_QUORUM, 1, true, false, false },
+		{ "not listed, with the votes", "b", "c", "on", SYNC_QUORUM, 0, true, true, true },
+		{ "the synchronous standby", "b", "a", "on", SYNC_PRIORITY, 0, true, false, true },
+		{ "another is synchronous", "b", "c", "on", SYNC_PRIORITY, 0, true, true, false },
+		{ "not of pgregent init", "b", "ac", "on", SYNC_QUORUM, 1, false, true, false },
+		{ "asynchronous", "b", "ac", "on", SYNC_OFF, 1, true, true, false },
+		{ "/sync is empty", "", "", "on", SYNC_QUORUM, 0, true, true, false },
+		{ "commits do not wait", "b", "ac", "local", SYNC_QUORUM, 1, true, true, false },
+		{ "the leader has lost data", "a", "bc", "on", SYNC_QUORUM, 1, true, true, false },
+	};
+	for (unsigned i = 0; i < ARRAY_LEN(rows); i++) {
+		struct fx *f = fx_new();
+		fx_pg(f, 'R');
+		f->set.managed = rows[i].managed;
+		f->set.sync_mode = rows[i].mode;
+		FX_SET(f->sql.synchronous_commit, rows[i].commit);
+		f->c.sync_key_exists = f->c.status_present = true;
+		FX_SET(f->c.sync_leader, rows[i].sync_leader);
+		f->c.sync_quorum = rows[i].quorum;
+		for (const char *v = rows[i].voters; *v != '\0'; v++)
+			f->voters[f->c.sync_voter_count++][0] = *v;
+		f->c.last_lsn = 1000 + (uint64_t)f->set.maximum_lag_on_failover + 1;
+		if (rows[i].c_responds)
+			fx_peer(f, "c", 1000);
+		fx_run(f);
+		if ((fx_find(f, HA_ACQUIRE) != NULL) != rows[i].wins)
+			fail_msg("%s: %s\n%s", rows[i].what, f->plan.reason, f->notes);
+		free(f);
+	}
+}
+
 /* max_timelines_history has removed the row of this member's timeline 1. Its LSN is 1000. */
 static void test_diverged_before_the_oldest_row_of_history(void **state)
 {
@@ -269,6 +311,7 @@ int main(void)
 		cmocka_unit_test(test_effective_tags),
 		cmocka_unit_test(test_took_over_and_was_lost),
 		cmocka_unit_test(test_took_over_in_failsafe_mode),
+		cmocka_unit_test(test_lag_of_a_standby_with_every_commit),
 		cmocka_unit_test(test_diverged_before_the_oldest_row_of_history),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);

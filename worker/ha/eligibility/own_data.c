@@ -78,16 +78,14 @@ static bool nobody_else_may_lead(const struct step *s)
 	return failsafe_names_only_me(s);
 }
 
-/* Whether this member won the last leader race, failed before its promotion, and is now the only
- * one allowed to lead. The caller then ignores lag and check_timeline. A lagging member can win by
- * a manual failover, and its lag is still measured against the old leader's LSN in /status. That
- * lag would bar it from every later race, and leave the cluster without a leader (X73, V1). */
-static bool took_over(const struct step *s)
+/* Whether this member, if it was the last leader, failed before its promotion. A lagging member can
+ * win by a manual failover or by X300, and its lag is still measured against the old leader's LSN
+ * in /status. That lag would bar it from every later race, and could leave the cluster without a
+ * leader (X73, V1). */
+static bool promotion_unfinished(const struct step *s)
 {
 	const struct cluster *c = s->c;
 	int64_t tli = my_timeline(s);
-	if (!nobody_else_may_lead(s))
-		return false;
 	/* A promotion first records its new timeline ID in /status (X80). If that ID is there but
 	 * this member is still on the last leader's timeline, the promotion did not finish. */
 	if (tli > 0 && tli == c->last_lsn_timeline && c->status_timeline > 0 &&
@@ -109,14 +107,17 @@ unsigned race_own_obstacles(const struct step *s)
 			s->v->watchdog_failed && s->set->watchdog_mode == WATCHDOG_REQUIRED,
 		.diverged = race_diverged(s),
 		.collation_differs = s->v->service.collation == COLLATION_DIFFERS,
+		.trusts_sync = lead_trusts_sync(s->set, s->v->sql),
 		.lsn = my_position(s),
 		.leader_lsn = race_last_position(s),
 		.timeline = my_timeline(s) };
 	/* In quorum mode this member stays eligible even if /sync names only the last leader. That
 	 * leader may now run as a standby and vote for this member in race_peers_allow(). */
 	unsigned waived = LEAD_NO_VOTERS;
-	if (took_over(s))
+	if (nobody_else_may_lead(s) && promotion_unfinished(s))
 		waived |= LEAD_LAG | LEAD_TIMELINE;
+	if (me.trusts_sync && str_eq(s->c->sync_leader, me.name) && promotion_unfinished(s))
+		waived |= LEAD_LAG;
 	if (!history_applies(s))
 		waived |= LEAD_TIMELINE;
 	return lead_obstacles(s->c, s->set, &me) & ~waived;

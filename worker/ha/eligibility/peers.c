@@ -9,7 +9,10 @@
 unsigned race_peer_obstacles(const struct step *s, const struct ha_peer *p)
 {
 	struct candidate m = candidate_of_peer(s->c, p);
+	/* A switchover would pause writes until a lagging candidate has caught up (X300). */
+	bool switchover = failover_request_is_open(s) && s->c->failover_leader[0] != '\0';
 	m.leader_lsn = race_last_position(s);
+	m.trusts_sync = lead_trusts_sync(s->set, s->v->sql) && !switchover;
 	return lead_obstacles(s->c, s->set, &m) & ~(LEAD_NOT_SYNCHRONOUS | LEAD_NO_VOTERS);
 }
 

@@ -181,7 +181,7 @@ static void change_members(
 
 /* A leader that is cut off from its standbys gets 16 MB ahead of them with each switch of the WAL
  * segment, by archive_timeout or a crash recovery. The default maximum_lag_on_failover of 1 MB
- * would then prevent the failover, although the quorum has every acknowledged commit. */
+ * would then prevent the failover to a member of a release before 0.5.0, which lacks X300. */
 #define QUORUM_MAXIMUM_LAG_BYTES (32 * 1024 * 1024)
 
 /* Once in a cluster's life, and only if the user has chosen no mode and no standbys. */
