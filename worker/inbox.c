@@ -178,6 +178,7 @@ static void on_probed(void *arg)
 {
 	struct worker *w = arg;
 	requests_facts(&w->requests);
+	forecaster_got_facts(&w->forecaster);
 	report_facts_arrived(&w->explain);
 }
 
@@ -276,6 +277,29 @@ enum err_code inbox_open_citus(struct worker *w, struct err *err)
 	return citus_start(&w->server.citus, &setup, err);
 }
 
+static void on_forecast_polled(void *arg)
+{
+	struct worker *w = arg;
+	report_facts_arrived(&w->explain);
+}
+
+static void on_forecast_lags(void *arg)
+{
+	struct worker *w = arg;
+	probe_ask(&w->server.probe);
+}
+
+static void open_forecaster(struct worker *w)
+{
+	w->forecaster.peers = &w->peers;
+	w->forecaster.build_view = view_for_forecast;
+	w->forecaster.polled = on_forecast_polled;
+	w->forecaster.ask_lsn = on_forecast_lags;
+	w->forecaster.arg = w;
+	w->forecaster.result.answer = w->forecaster.for_key.answer = FORECAST_UNKNOWN;
+	w->explain.forecaster = &w->forecaster;
+}
+
 static void open_publish(struct worker *w)
 {
 	w->publish = (struct publish){ .g = &w->g,
@@ -285,6 +309,7 @@ static void open_publish(struct worker *w)
 		.conditions = &w->explain.conditions,
 		.told = &w->notify.published,
 		.verdict = &w->explain.verdict.summary,
+		.forecast = &w->forecaster.for_key,
 		.vip_offer = &w->vip.lease.offer,
 		.has_commit_module = &w->explain.vitals.has_commit_module,
 		.would_start = &w->explain.start_check.passed,
@@ -356,6 +381,7 @@ void inbox_open(struct worker *w)
 	w->etcd_nodes.store = &w->store;
 	w->etcd_nodes.changed = explain_checked;
 	w->etcd_nodes.arg = &w->explain;
+	open_forecaster(w);
 	open_publish(w);
 	open_notify(w);
 }

@@ -104,6 +104,7 @@ static void after_turn(struct loop *l, void *arg)
 	vip_check_follow(&w->vip_check, &w->server, vip_seen_from_outside(&w->vip), explain_checked,
 		&w->explain);
 	citus_follow(w->server.citus, w->server.task == TASK_PROMOTE);
+	forecaster_follow(&w->forecaster);
 	assess_and_notify(w);
 	saved_follow(&w->explain);
 	postponed_follow(w);

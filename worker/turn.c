@@ -104,6 +104,7 @@ static void decide(struct worker *w)
 	explain_decided(&w->explain, &w->plan);
 	if (w->plan.await == AWAIT_NONE) {
 		plan_next(w);
+		forecaster_decided(&w->forecaster);
 		stale_page(&w->g);
 	}
 }

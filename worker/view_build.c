@@ -123,10 +123,10 @@ static void view_others(const struct peers *ps, const struct store *st, struct h
 	v->failsafe_ttl_ms = st->word.ttl_ms;
 }
 
-void view_build(struct worker *w)
+/* All that can be read without a side effect. The rest concerns only a member that follows. */
+static void fill(struct worker *w, struct ha_view *v)
 {
 	struct server *srv = &w->server;
-	struct ha_view *v = &w->view;
 	memset(v, 0, sizeof(*v));
 	v->now_ms = clock_boot_ms();
 	v->wall_us = clock_wall_us();
@@ -134,13 +134,6 @@ void view_build(struct worker *w)
 	memcpy(v->name, w->g.welcome.name, sizeof(v->name));
 	v->set = &w->g.set;
 	view_store(&w->store, v);
-	/* Where the one we follow is now: its address may have changed, its name has not. */
-	struct pg_target target;
-	bool differs, needs_restart;
-	if (w->store.c == NULL || srv->pg.following[0] == '\0' ||
-		!task_target_of(srv, srv->pg.following, &target))
-		target = srv->pg.target;
-	pgctx_check_recovery(&srv->pg, &srv->probe.facts, &target, &differs, &needs_restart);
 	v->pg_upgrade = *pgu_facts_peek(srv);
 	v->restore = *restore_facts_peek(srv);
 	view_pg(srv, v);
@@ -149,11 +142,7 @@ void view_build(struct worker *w)
 	v->rebuild_obstacle = rebuild_obstacle(srv);
 	v->never_managed = w->config.never_managed;
 	v->repair = repair_facts_peek(srv);
-	v->recovery_settings_differ = differs;
-	v->recovery_needs_restart = needs_restart;
 	v->watchdog_failed = watchdog_failed(&w->server);
-	slots_feedback(srv);
-	v->slots_to_copy = slots_to_copy(srv);
 	view_task(srv, v);
 	view_others(&w->peers, &w->store, v);
 	str_copy_or_empty(v->fenced_leader, sizeof(v->fenced_leader),
@@ -168,6 +157,29 @@ void view_build(struct worker *w)
 		v->request.scheduled_restart_start_us = w->requests.scheduled.postmaster_start_us;
 		v->request.scheduled_restart_timeout_ms = w->requests.scheduled.timeout_ms;
 	}
+}
+
+void view_build(struct worker *w)
+{
+	struct server *srv = &w->server;
+	struct ha_view *v = &w->view;
+	/* Where the one we follow is now: its address may have changed, its name has not. */
+	struct pg_target target;
+	bool differs, needs_restart;
+	if (w->store.c == NULL || srv->pg.following[0] == '\0' ||
+		!task_target_of(srv, srv->pg.following, &target))
+		target = srv->pg.target;
+	pgctx_check_recovery(&srv->pg, &srv->probe.facts, &target, &differs, &needs_restart);
+	fill(w, v);
+	v->recovery_settings_differ = differs;
+	v->recovery_needs_restart = needs_restart;
+	slots_feedback(srv);
+	v->slots_to_copy = slots_to_copy(srv);
+}
+
+void view_for_forecast(void *worker, struct ha_view *out)
+{
+	fill(worker, out);
 }
 
 /* What is asked of the last view between decisions must not see the old one. */

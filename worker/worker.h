@@ -9,6 +9,7 @@
 #include "worker/checks/checks.h"
 #include "worker/explain/explain.h"
 #include "worker/ha/switchover/postpone.h"
+#include "worker/peers/forecaster.h"
 #include "worker/peers/peers.h"
 #include "worker/publish/publish.h"
 #include "worker/requests/requests.h"
@@ -35,6 +36,7 @@ struct worker {
 	struct store store;
 	struct peers peers;
 	struct etcd_nodes etcd_nodes;
+	struct forecaster forecaster;
 	struct pooler pooler;
 	struct fast_failover fast_failover;
 	struct vip vip;
@@ -84,7 +86,8 @@ bool postponed_state_query(struct worker *w);
 void postponed_follow(struct worker *w);
 
 void view_build(struct worker *w);
-void view_snapshot(struct worker *w); /* there is a new one */
+void view_for_forecast(void *worker, struct ha_view *out); /* changes nothing */
+void view_snapshot(struct worker *w);			   /* there is a new one */
 
 void execute_plan(struct worker *w);
 void execute_exit_due(struct worker *w);     /* the data directory was set aside */

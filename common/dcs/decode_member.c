@@ -5,6 +5,7 @@
 
 #include "common/core/str.h"
 #include "common/dcs/decode_parts.h"
+#include "common/dcs/forecast_key.h"
 #include "common/dcs/pg_upgrade_key.h"
 #include "common/dcs/restore_key.h"
 #include "common/ext/b64.h"
@@ -72,6 +73,7 @@ static void decode_member_checks(struct member *m, const json_t *v)
 	m->vip_offer = str_eq(offer, "ready")	? VIP_OFFER_READY
 		       : str_eq(offer, "fails") ? VIP_OFFER_FAILS
 						: VIP_OFFER_UNKNOWN;
+	forecast_decode(json_object_get(v, "forecast"), &m->forecast);
 	m->collation_differs = json_is_true(json_object_get(v, "collation_differs"));
 	m->checksum_failures = json_is_true(json_object_get(v, "checksum_failures"));
 	m->stray =

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "common/core/limits.h"
+#include "common/model/forecast.h"
 #include "common/model/operation_lock.h"
 #include "common/model/pg_upgrade.h"
 #include "common/model/restore.h"
@@ -68,6 +69,7 @@ struct member {
 	bool reports_switchover, switchover_seen;
 	enum service_report service;
 	enum vip_offer vip_offer;
+	struct forecast forecast;
 	struct stray_timeline stray;
 	bool collation_differs;	       /* it sorts text differently from the leader (X240) */
 	bool checksum_failures;	       /* its PostgreSQL has found damaged pages (X310) */

@@ -44,6 +44,9 @@ struct ha_plan {
 	int log_level;	  /* enum log_level of the reason */
 	bool waits;	  /* until somebody does something: the member list shows the reason */
 	int64_t next_run_ms; /* call again at the latest; 0 = loop_wait as usual */
+	/* The leader race has counted quorum votes, and got so many more than it needs (X301). */
+	bool votes_counted;
+	int spare_votes;
 	/* Lists: what stands behind their counts is of earlier decisions. */
 	struct ha_action actions[LIMIT_PLAN_ACTIONS];
 	char names[LIMIT_MEMBERS * 3][LIMIT_NAME]; /* shared pool for action name lists */

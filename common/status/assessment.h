@@ -1,7 +1,7 @@
 /* What the parts of status_assess() share. Each verdict is made once, and the later ones read it:
  *
  * 1. health.c lists the conditions that hold, with those of streaming.c, and decides Writes.
- * 2. obstacles.c decides for each member whether it is eligible.
+ * 2. obstacles.c takes from each member's forecast whether it is eligible.
  * 3. failover.c decides Failover, what it could lose, and how many nodes may be lost.
  * 4. reboot.c decides Reboot.
  * 5. health.c derives the level from all of that.

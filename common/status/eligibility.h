@@ -1,5 +1,6 @@
 /* Whether a member could be promoted in an automatic failover, as a condition for status and why.
- * common/model/may_lead.h judges it, here by the facts in the DCS. No I/O. */
+ * The member's own forecast decides. Only for a member that publishes none, such as Patroni, it is
+ * estimated from the member key. No I/O. */
 #pragma once
 #include "common/model/cluster.h"
 #include "common/model/pgstate.h"
@@ -12,6 +13,22 @@ struct obstacle {
 	char text[FIELD_TEXT_BYTES]; /* fields may point here */
 };
 
+/* What the texts of the obstacles need to know of a member. */
+struct standby {
+	const char *name, *state;
+	uint64_t lsn;
+	int64_t timeline;
+	const struct forecast *forecast;
+};
+
+/* The fields of the condition ineligible for a forecast that is stale. */
+extern const struct fields eligibility_unchecked;
+
+/* The field "forecast" of a member in the status document, or JSON's null if it publishes none. */
+json_t *eligibility_report(const struct cluster *c, const struct settings *set, const char *scope,
+	const struct standby *m);
+/* The obstacle as a condition with its texts, or JSON's null. */
+json_t *obstacle_describe(const struct obstacle *obstacle, const char *member, const char *scope);
 /* For a member as its key describes it. */
 void eligibility_of_member(const struct cluster *c, const struct settings *set,
 	const struct member *m, struct obstacle *out);

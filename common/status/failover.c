@@ -84,8 +84,34 @@ static void add_written_by_hand(const json_t *member, struct buf *text)
 	buf_adds(text, " has run outside of recovery; see the condition wal_written_by_hand");
 }
 
-/* How many of the standbys in /sync respond, beyond those that a leader race needs. Negative: too
- * few respond. INT64_MAX: the race needs no votes. */
+/* The first member whose forecast has this value of "ok", and no condition that explains it. */
+static const json_t *member_that_forecasts(const struct assessment *a, const json_t *ok)
+{
+	for (size_t i = 0; i < json_array_size(a->members); i++) {
+		const json_t *m = json_array_get(a->members, i);
+		const json_t *obstacle = json_object_get(m, "failover_obstacle");
+		if (m != a->leader && json_path(m, "forecast.ok") == ok &&
+			entry_named(json_path_str(obstacle, "name")) == CONDITION_INELIGIBLE)
+			return m;
+	}
+	return NULL;
+}
+
+/* Nobody knows beforehand which standby will have the most WAL. If this one has, nobody leads. */
+static const json_t *member_that_holds_back(const struct assessment *a)
+{
+	for (size_t i = 0; a->leader != NULL && i < json_array_size(a->members); i++) {
+		const json_t *m = json_array_get(a->members, i);
+		if (m != a->leader && is_true(m, "forecast.holds_back") &&
+			!is_true(m, "unreachable"))
+			return m;
+	}
+	return NULL;
+}
+
+/* How many of the standbys in /sync respond to us, beyond those that a leader race needs. Negative:
+ * too few respond. INT64_MAX: the race needs no votes. A candidate's forecast can only have fewer,
+ * unless it is older than the loss of a voter. */
 static int64_t spare_voters(const struct assessment *a)
 {
 	int64_t voters = 0, quorum = json_path_int(a->status, "settings.quorum");
@@ -160,16 +186,38 @@ static void add_winners(const struct assessment *a, const json_t *best, struct b
 		buf_addf(text, " or one of %u others", count - named);
 }
 
+static json_t *describe_no_candidate(const struct assessment *a, struct buf *text)
+{
+	const json_t *pending = member_that_forecasts(a, json_null());
+	const json_t *refuses = member_that_forecasts(a, json_false());
+	if (pending != NULL && barring_condition(a) == NULL) {
+		buf_adds(text, "unknown: ");
+		assessment_add_name(text, pending);
+		buf_adds(text, " has not yet checked whether it could take over");
+		return json_null();
+	}
+	buf_adds(text, "no: no replica can be promoted");
+	if (refuses != NULL && a->leader != NULL) {
+		buf_adds(text, "; ");
+		assessment_add_name(text, refuses);
+		buf_adds(text, ": ");
+		buf_add_shown(text, json_path_or_empty(refuses, "failover_obstacle.fields.reason"));
+	}
+	return json_false();
+}
+
 /* Returns true, false, or null for not known. */
 static json_t *describe_failover(const struct assessment *a, const json_t *best, struct buf *text)
 {
 	const char *obstacle = cluster_obstacle(a);
 	const char *unchecked = a->leader != NULL ? failure_to_check(best) : NULL;
 	const json_t *rival = unfit_rival(a, best), *barring = barring_condition(a);
-	if (obstacle != NULL || (best == NULL && rival == NULL)) {
-		buf_adds(text, obstacle != NULL ? obstacle : "no: no replica can be promoted");
+	if (obstacle != NULL) {
+		buf_adds(text, obstacle);
 		return json_false();
 	}
+	if (best == NULL && rival == NULL)
+		return describe_no_candidate(a, text);
 	if (barring != NULL) {
 		buf_addf(text, "no: see the condition %s", json_path_or_empty(barring, "name"));
 		return json_false();
@@ -183,6 +231,12 @@ static json_t *describe_failover(const struct assessment *a, const json_t *best,
 		assessment_add_name(text, rival);
 		buf_addf(text, "; see the condition %s",
 			json_path_or_empty(rival, "failover_obstacle.name"));
+		return json_null();
+	}
+	if (member_that_holds_back(a) != NULL) {
+		buf_adds(text, "unknown: the others would yield to ");
+		assessment_add_name(text, member_that_holds_back(a));
+		buf_adds(text, " if it has more WAL, and it cannot be promoted");
 		return json_null();
 	}
 	if (unchecked != NULL) {
@@ -249,7 +303,11 @@ static int64_t margin_of_replication(const struct assessment *a)
 	int64_t candidates = 0, standbys = 0, spare = spare_voters(a);
 	for (size_t i = 0; i < json_array_size(a->members); i++) {
 		const json_t *m = json_array_get(a->members, i);
+		const json_t *own_spare = json_path(m, "forecast.spare_votes");
 		candidates += is_candidate(a, m);
+		if (is_candidate(a, m) && json_is_integer(own_spare) &&
+			json_integer_value(own_spare) < spare)
+			spare = json_integer_value(own_spare);
 		standbys += m != a->leader && !is_true(m, "unreachable") &&
 			    json_is_string(json_object_get(m, "lsn")) &&
 			    !json_truthy(json_path(m, "tags.nosync"));

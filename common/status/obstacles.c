@@ -1,8 +1,9 @@
 /* Whether each member of a status document is eligible for a failover. See assessment.h. */
 #include "common/status/assessment.h"
+#include "common/status/eligibility.h"
 
-/* These follow from the member key too, so they remain when the condition is not reported. */
-static bool follows_from_key(const json_t *obstacle)
+/* A forecast or a member key shows these also before the member reports the condition. */
+static bool is_specific(const json_t *obstacle)
 {
 	const char *name = json_path_or_empty(obstacle, "name");
 	return str_starts(name, "ineligible_") || entry_named(name) == CONDITION_DIVERGED ||
@@ -12,10 +13,8 @@ static bool follows_from_key(const json_t *obstacle)
 static json_t *new_obstacle(
 	const struct assessment *a, const json_t *member, enum entry_id id, struct fields fields)
 {
-	json_auto_t *stored = json_pack(
-		"{s:s,s:o}", "name", entry_of(id)->name, "fields", entry_fields(id, &fields));
-	return entry_describe(
-		stored, json_path_str(member, "name"), json_path_str(a->status, "scope"));
+	return obstacle_describe(&(struct obstacle){ .id = id, .fields = fields },
+		json_path_str(member, "name"), json_path_str(a->status, "scope"));
 }
 
 /* Software that the leader lacks too makes a standby no worse than the leader. */
@@ -33,17 +32,18 @@ static const json_t *lack_of_standby(const json_t *member, const json_t *leader)
 	return NULL;
 }
 
-/* A member knows better than its key why it is not promoted: there its agent shows several causes
- * as the tag nofailover, and the wait for the last leader not at all. Returns a new reference. */
+/* The member's forecast decides, and without one the estimate from its key. A condition can only
+ * turn a yes into a no, or explain a no better. Returns a new reference. */
 static json_t *obstacle_of(const struct assessment *a, const json_t *m)
 {
-	json_t *of_key = json_object_get(m, "failover_obstacle");
+	json_t *forecast = json_object_get(m, "forecast");
+	json_t *found = json_is_object(forecast) ? json_object_get(forecast, "obstacle")
+						 : json_object_get(m, "failover_obstacle");
 	const json_t *own = condition_with(m, BARS_PROMOTION, ENTRY_NONE);
-	bool only_lags = entry_named(json_path_str(own, "name")) == CONDITION_REPLICA_LAGS;
-	if (follows_from_key(of_key) && (own == NULL || only_lags))
-		return json_incref(of_key);
 	if (own != NULL)
 		return json_incref((json_t *)own);
+	if (is_specific(found))
+		return json_incref(found);
 	if (json_is_null(json_object_get(m, "lsn")))
 		return new_obstacle(a, m, CONDITION_INELIGIBLE_DOWN,
 			(struct fields){ .state = json_path_str(m, "state") });
@@ -54,7 +54,22 @@ static json_t *obstacle_of(const struct assessment *a, const json_t *m)
 	/* No standby gets WAL from a leader that has failed, and they are still promoted. */
 	if (own == NULL && a->serves)
 		own = condition_with(m, GETS_NO_WAL, ENTRY_NONE);
-	return own != NULL ? json_incref((json_t *)own) : json_null();
+	if (own == NULL && json_is_object(forecast))
+		own = found;
+	return json_is_object(own) ? json_incref((json_t *)own) : json_null();
+}
+
+/* A member that has not seen the present leader has answered another question. */
+static void expire_forecast(const struct assessment *a, json_t *m)
+{
+	json_t *forecast = json_object_get(m, "forecast");
+	const char *leader = json_path_str(a->status, "leader");
+	if (!is_true(forecast, "ok") || leader == NULL ||
+		str_eq(json_path_str(forecast, "leader"), leader))
+		return;
+	json_object_set_new(forecast, "ok", json_null());
+	json_object_set_new(forecast, "obstacle",
+		new_obstacle(a, m, CONDITION_INELIGIBLE, eligibility_unchecked));
 }
 
 static uint64_t lsn_of(const json_t *member)
@@ -76,6 +91,7 @@ void obstacles_assess(const struct assessment *a)
 		json_t *m = json_array_get(a->members, i);
 		if (m == a->leader || is_true(m, "holds_leader_key"))
 			continue;
+		expire_forecast(a, m);
 		json_object_set_new(m, "failover_obstacle", obstacle_of(a, m));
 		if (has_foreign_wal(a, m))
 			json_object_set_new(m, "lag_bytes", json_null());

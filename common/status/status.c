@@ -63,11 +63,17 @@ static json_t *obstacle_of(const struct status_source *s, const struct member *m
 {
 	struct obstacle obstacle;
 	eligibility_of_member(s->cluster, s->set, m, &obstacle);
-	if (obstacle.id == ENTRY_NONE)
-		return json_null();
-	json_auto_t *stored = json_pack("{s:s,s:o}", "name", entry_of(obstacle.id)->name, "fields",
-		entry_fields(obstacle.id, &obstacle.fields));
-	return entry_describe(stored, m->name, s->scope);
+	return obstacle_describe(&obstacle, m->name, s->scope);
+}
+
+static json_t *forecast_of(const struct status_source *s, const struct member *m)
+{
+	return eligibility_report(s->cluster, s->set, s->scope,
+		&(struct standby){ .name = m->name,
+			.state = str_eq(m->state, "running") ? "not responding" : m->state,
+			.lsn = m->xlog_location,
+			.timeline = m->timeline,
+			.forecast = &m->forecast });
 }
 
 /* A URL in a member key of Patroni may hold the replication password. */
@@ -125,6 +131,7 @@ static json_t *member_entry(const struct status_source *s, const struct member *
 	json_object_set_new(out, "stopped", m->knows_stop ? json_boolean(m->stopped) : json_null());
 	json_object_set_new(out, "failover_priority", json_integer(m->tags.failover_priority));
 	json_object_set_new(out, "failover_obstacle", leads ? json_null() : obstacle_of(s, m));
+	json_object_set_new(out, "forecast", forecast_of(s, m));
 	json_object_set_new(out, "tags", json_is_object(tags) ? json_incref(tags) : json_object());
 	json_object_set_new(
 		out, "progress", json_is_object(progress) ? json_incref(progress) : json_null());

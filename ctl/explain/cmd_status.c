@@ -60,6 +60,8 @@ static json_t *failover_cell(const json_t *status, const json_t *member)
 		return json_string("unreachable");
 	if (obstacle == NULL)
 		return json_string("eligible");
+	if (json_is_null(json_path(member, "forecast.ok")) && str_eq(obstacle, "ineligible"))
+		return json_string("unknown");
 	return json_sprintf("no: %s", obstacle + (str_starts(obstacle, "ineligible_") ? 11 : 0));
 }
 

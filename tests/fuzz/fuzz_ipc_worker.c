@@ -144,6 +144,8 @@ STUB(ha_memory_begin);
 STUB(upkeep_catch_up);
 STUB(watchdog_on_state);
 STUB(view_snapshot);
+STUB(view_for_forecast);
+STUB(forecaster_got_facts);
 STUB(config_take_dynamic);
 STUB(execute_exit_due);
 STUB(requests_facts);

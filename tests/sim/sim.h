@@ -85,6 +85,7 @@ struct sim_config {
 	bool empty;	       /* begins without a cluster: somebody has to make one */
 	unsigned store_traits; /* enum sim_trait */
 	bool service_checks;
+	bool forecasts;						   /* the members publish them */
 	enum { SIM_VIP_NONE, SIM_VIP_LEADER, SIM_VIP_POOLER } vip; /* what it follows */
 	bool short_copies; /* what is rewound is consistent only with WAL of its leader */
 	bool unkind;	   /* faults/unkind.c */
@@ -234,6 +235,15 @@ void short_lease_describe_member(const struct sim_node *n, struct member *m);
 enum dcs_outcome short_lease_revoke(struct sim *s, const struct sim_op *op);
 void heartbeat_start(struct sim *s, int node);
 void heartbeat_event(struct sim *s, const struct sim_event *ev);
+
+/* agent/forecast.c: what the standbys say of a failover */
+#define FORECAST_SEEDS_FROM 5200000000ull
+#define FORECAST_SEEDS_TO   5299999999ull
+void forecast_profile(struct sim *s, uint64_t seed);
+void forecast_describe_member(struct sim *s, int node, struct ha_view *v, struct member *m);
+uint64_t forecast_hash(const struct forecast *f);
+void check_forecast_fault(struct sim *s, const struct sim_fault *f, bool begin); /* before it */
+void check_forecast(struct sim *s); /* several times a second */
 
 /* agent/vip.c: the virtual IP */
 #define VIP_SEEDS_FROM 3750000000ull

@@ -8,6 +8,7 @@
 #include "worker/fast_failover/fast_failover.h"
 #include "worker/notify/notify.h"
 #include "worker/peers/etcd_nodes.h"
+#include "worker/peers/forecaster.h"
 #include "worker/peers/reports.h"
 #include "worker/requests/requests.h"
 #include "worker/server/health/vip_check.h"
@@ -108,6 +109,7 @@ struct explain {
 	const struct config *config;
 	struct requests *requests;
 	struct etcd_nodes *etcd_nodes;
+	struct forecaster *forecaster;
 	const struct vip *vip;
 	struct vip_check *vip_check;
 	const struct fast_failover *fast_failover;

@@ -6,6 +6,7 @@
 #include "common/core/clock.h"
 #include "common/dcs/etcd/embedded/embedded.h"
 #include "common/ext/json.h"
+#include "common/status/eligibility.h"
 #include "common/status/site_json.h"
 #include "common/model/commit_module.h"
 #include "common/status/status.h"
@@ -193,6 +194,17 @@ static void add_postgres(const struct explain *ex, json_t *out)
 	json_object_set_new(out, "disk", disk_of(&srv->disk.space));
 }
 
+static json_t *forecast_of(const struct explain *ex)
+{
+	const struct pg_sql *f = &ex->server->probe.facts;
+	return eligibility_report(ex->store->c, &ex->g->set, ex->g->welcome.scope,
+		&(struct standby){ .name = ex->g->welcome.name,
+			.state = state_without_facts(ex),
+			.lsn = pg_sql_position(f),
+			.timeline = f->timeline,
+			.forecast = &ex->forecaster->result });
+}
+
 static json_t *report_without_slots(const struct explain *ex)
 {
 	const struct store *st = ex->store;
@@ -214,6 +226,7 @@ static json_t *report_without_slots(const struct explain *ex)
 		"conditions", conditions_described(ex), "progress");
 	progress_describe(ex->server, out);
 	add_postgres(ex, out);
+	json_object_set_new(out, "forecast", forecast_of(ex));
 	json_object_set_new(out, "service_checks", service_checks_report(ex->server));
 	vitals_report_failure(ex, json_object_get(out, "service_checks"));
 	vip_check_report(ex->vip_check, json_object_get(out, "service_checks"));
@@ -296,6 +309,7 @@ static void respond_to_all(struct loop *l, void *arg)
 {
 	struct explain *ex = arg;
 	loop_timer_stop(l, &ex->report_timer);
+	forecaster_update(ex->forecaster);
 	explain_update(ex);
 	for (unsigned i = 0; i < EXPLAIN_WAITERS; i++) {
 		uint64_t id = ex->waiters[i].id;
@@ -311,7 +325,8 @@ void report_facts_arrived(struct explain *ex)
 		!installed_checking(ex->server) && !service_checks_run(ex->server) &&
 		!database_check_ends_soon(ex->server) && !etcd_nodes_are_asked(ex->etcd_nodes) &&
 		!remote_primary_is_asked(ex->server) && !ex->store->write_test_due &&
-		!vip_check_runs(ex->vip_check) && !ex->start_check.co.active)
+		!vip_check_runs(ex->vip_check) && !ex->start_check.co.active &&
+		!forecaster_polls(ex->forecaster))
 		respond_to_all(&ex->g->loop, ex);
 }
 
@@ -348,6 +363,7 @@ bool report_request(struct explain *ex, const struct ipc_msg *m)
 	database_check_refresh(ex->server);
 	remote_primary_refresh(ex->server);
 	etcd_nodes_refresh(ex->etcd_nodes);
+	forecaster_refresh(ex->forecaster);
 	store_test_write(ex->server->store);
 	loop_timer_set(&ex->g->loop, &ex->report_timer, now_ms + QUERY_WAIT_MS, respond_to_all, ex);
 	report_facts_arrived(ex);

@@ -145,7 +145,7 @@ static void on_again(struct loop *l, void *arg)
  * no LSN. Leaving it out of the leader race at once would discard WAL that only it has. */
 static bool lsn_may_follow(const struct question *q, const json_t *answer)
 {
-	return q->round == &q->ps->round && str_eq(json_path_str(answer, "state"), "unknown") &&
+	return q->round != &q->ps->aside && str_eq(json_path_str(answer, "state"), "unknown") &&
 	       str_eq(json_path_str(answer, "role"), "replica") &&
 	       json_object_get(answer, "not_answering_since") == NULL &&
 	       clock_boot_ms() + 2 * AGAIN_MS < q->deadline_ms;
@@ -236,11 +236,9 @@ static struct question *new_question(struct peers *ps, struct peer_round *r, uns
 static void on_nobody(struct loop *l, void *arg)
 {
 	(void)l;
-	struct peers *ps = arg;
-	if (ps->round.running && ps->round.due == 0)
-		round_done(&ps->round);
-	if (ps->aside.running && ps->aside.due == 0)
-		round_done(&ps->aside);
+	struct peer_round *r = arg;
+	if (r->running && r->due == 0)
+		round_done(r);
 }
 
 /* Answers to what was asked before do not count any more. */
@@ -256,7 +254,7 @@ static void begin(struct peer_round *r, bool failsafe)
 static void end_if_nobody(struct peers *ps, struct peer_round *r)
 {
 	if (r->due == 0)
-		loop_timer_set(&ps->g->loop, &r->nobody, clock_boot_ms(), on_nobody, ps);
+		loop_timer_set(&ps->g->loop, &r->nobody, clock_boot_ms(), on_nobody, r);
 }
 
 /* A member that stops has no position to tell, and its address may vanish with its container: a
@@ -272,7 +270,7 @@ static int64_t patience_ms(const struct peers *ps, const char *name)
 	return leaves ? LEAVING_MS : PEER_MS;
 }
 
-static void ask_positions(
+void peers_ask_round(
 	struct peers *ps, struct peer_round *r, const char (*names)[LIMIT_NAME], unsigned count)
 {
 	begin(r, false);
@@ -299,7 +297,7 @@ void peers_poll(struct peers *ps, const char (*names)[LIMIT_NAME], unsigned coun
 {
 	ps->round.done = rules_answered;
 	ps->round.arg = ps;
-	ask_positions(ps, &ps->round, names, count);
+	peers_ask_round(ps, &ps->round, names, count);
 }
 
 bool peers_ask_aside(struct peers *ps, const char (*names)[LIMIT_NAME], unsigned count,
@@ -310,7 +308,7 @@ bool peers_ask_aside(struct peers *ps, const char (*names)[LIMIT_NAME], unsigned
 	ps->aside.done = done;
 	ps->aside.heard = heard;
 	ps->aside.arg = arg;
-	ask_positions(ps, &ps->aside, names, count);
+	peers_ask_round(ps, &ps->aside, names, count);
 	return true;
 }
 

@@ -48,6 +48,9 @@ void peers_failsafe_round(struct peers *ps, const char (*more)[LIMIT_NAME], unsi
 /* Not for the rules: `done` finds the answers in .aside. False: one such round is running. */
 bool peers_ask_aside(struct peers *ps, const char (*names)[LIMIT_NAME], unsigned count,
 	void (*done)(void *arg), bool (*heard)(void *arg), void *arg);
+/* The same with the caller's own round, whose `done` is set. */
+void peers_ask_round(
+	struct peers *ps, struct peer_round *r, const char (*names)[LIMIT_NAME], unsigned count);
 void peers_check_name(struct peers *ps); /* once, before the first cycle */
 /* Another agent may have this name, and what runs here may be its. */
 bool peers_name_open(const struct peers *ps);

@@ -16,11 +16,13 @@
 #include "common/core/ipc/shm_layout.h"
 #include "common/core/str.h"
 #include "common/dcs/decode.h"
+#include "common/dcs/forecast_key.h"
 #include "common/dcs/pg_upgrade_key.h"
 #include "common/dcs/restore_key.h"
 #include "common/ext/dns.h"
 #include "common/ext/http.h"
 #include "common/ext/json.h"
+#include "common/model/may_lead.h"
 #include "common/status/intent.h"
 #include "worker/ha/cluster_ops/pg_upgrade.h"
 #include "worker/ha/cluster_ops/restore.h"
@@ -501,6 +503,19 @@ static void add_candidacy(const struct publish *pb, json_t *o)
 				(json_int_t)stray->lsn));
 }
 
+/* `pgregentctl list` prints the field "problem". Its table shows the other obstacles already. */
+static void add_forecast(const struct publish *pb, json_t *o)
+{
+	const struct forecast *f = pb->forecast;
+	bool lags = f->obstacles == LEAD_LAG;
+	json_object_set_new(o, "forecast", forecast_encode(f));
+	if (f->answer == FORECAST_NO && (lags || f->holds_back) &&
+		json_object_get(o, "problem") == NULL)
+		json_object_set_new(o, "problem",
+			json_sprintf("cannot be promoted: %s",
+				lags ? "it lags by more than maximum_lag_on_failover" : f->reason));
+}
+
 void publish_member(struct publish *pb)
 {
 	if (!pb->store->fresh || pb->store->dcs == NULL || !pb->server->peers->name_checked)
@@ -547,6 +562,7 @@ void publish_member(struct publish *pb)
 	hang_describe(pb->server, o);
 	service_checks_describe_in_key(pb->server, o);
 	describe_conditions(pb, CONDITIONS_MEMBER_KEY, o);
+	add_forecast(pb, o);
 	progress_describe_in_key(pb->server, o);
 	/* For the successor, who writes it into /history. */
 	if (pb->server->stepped_down[0] != '\0' && shown_state(pb) != PG_STATE_RUNNING)

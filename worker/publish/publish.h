@@ -17,6 +17,7 @@ struct publish {
 	const struct etcd_nodes *etcd_nodes;
 	const struct fast_failover *fast_failover;
 	const enum vip_offer *vip_offer;
+	const struct forecast *forecast;
 	const struct ha_view *view; /* of the last decision */
 
 	uint64_t page_serial;	     /* of the snapshot that the page has */

@@ -36,3 +36,37 @@ def test_a_bulk_load_does_not_prevent_the_failover(work):
         leader.power_off()
         wait_until(lambda: insert(others, 2), BOUND, "a standby takes over", 0.5)
         assert wait_until(lambda: [m.sql("SELECT sum(DISTINCT n) FROM t") for m in others] == ["3", "3"], BOUND, "both have both rows")
+
+
+def test_standbys_that_cannot_reach_each_other_promise_no_failover(work):
+    with machines_on_bridge(work, 3) as machines:
+        leader = three_commands(machines)
+        first, second = [m for m in machines if m is not leader]
+        leader.ok("pgregentctl", "edit-config", "--force", "-s", "ttl=20", "-s", "retry_timeout=8")
+        wait_ok(leader)
+
+        def metric():
+            return [line.split()[-1] for line in leader.ok("curl", "-sk", f"https://{leader.address}:8008/metrics").splitlines()
+                    if line.startswith("pgregent_status_failover")]
+
+        def reads(start):
+            wait_until(lambda: health(leader)["failover"]["text"].startswith(start), 30, lambda: str(health(leader)), 0.5)
+            return health(leader)
+        first.ok("nft", TABLE + f"ip saddr {second.address} tcp dport 8008 reject with tcp reset")
+        reads(f"unknown: the others would yield to {second.name}")
+        second.ok("nft", TABLE + f"ip saddr {first.address} tcp dport 8008 drop")
+        seen = reads("no: no replica can be promoted")
+        assert "it would not get enough quorum votes" in seen["failover"]["text"]
+        assert seen["may_fail"]["nodes"] == 0 and not seen["reboot"]["ok"]
+        wait_until(lambda: metric() == ["0"], 30, "the metric agrees")
+        assert f"{second.name}: cannot be promoted: it would not get enough quorum votes" in leader.ok("pgregentctl", "list")
+
+        started = leader.sql("SELECT pg_postmaster_start_time()")
+        refused = leader.run("pgregentctl", "switchover", "--candidate", first.name, "--force")
+        assert refused.returncode == 1 and "quorum votes" in refused.stderr, refused.stderr
+        assert leader.sql("SELECT pg_postmaster_start_time()") == started
+
+        for m in (first, second):
+            m.ok("nft", "delete table inet f")
+        wait_until(lambda: metric() == ["1"], 30, "the standbys notice the cure by themselves")
+        leader.ok("pgregentctl", "switchover", "--candidate", first.name, "--force")

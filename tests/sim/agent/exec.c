@@ -140,7 +140,7 @@ static uint64_t hash_parts(const struct member *m)
 	       ((uint64_t)m->collation_differs << 49) + ((uint64_t)m->service << 50) +
 	       ((uint64_t)m->cannot_reach[0] << 52) + ((uint64_t)m->returning << 44) +
 	       ((uint64_t)m->stopped << 43) + ((uint64_t)m->streamed_from[0] << 35) +
-	       ((uint64_t)m->checksum_failures << 61) +
+	       ((uint64_t)m->checksum_failures << 61) + forecast_hash(&m->forecast) +
 	       (uint64_t)(m->restore_id * RESTORE_PART_COUNT + m->restore_part) * 1000003 +
 	       (uint64_t)(m->pg_upgrade_id * PGU_PART_COUNT + m->pg_upgrade_part);
 }
@@ -171,6 +171,7 @@ static void touch_member(struct sim *s, int node)
 	m->start_fails = n->start_fails && !n->pg.change_pending;
 	service_describe_member(n, m);
 	short_lease_describe_member(n, m);
+	forecast_describe_member(s, node, &v, m);
 	m->vip_offer = w->vip.lease.offer;
 	m->returning = w->memory.timeline.returning;
 	m->stopped = w->memory.stop.done;

@@ -213,6 +213,14 @@ struct sim_worker {
 	int64_t claimed_tli; /* X80 */
 	uint32_t claim_epoch;
 	bool claim_unused;
+	struct sim_forecaster {
+		struct forecast result;
+		/* As in struct forecast_poll, which is too large for each worker. */
+		struct ha_peer peers[SIM_NODES];
+		unsigned count;
+		int64_t asked_ms;
+		uint64_t members_hash;
+	} forecaster;
 	struct sim_service {
 		struct service_facts facts;
 		enum service_report report;

@@ -30,6 +30,15 @@ struct sim_replaced_request {
 	int64_t at_ms;
 };
 
+/* The comparison of the forecasts with what follows the loss of a leader (agent/forecast.c). */
+struct sim_forecast_check {
+	int64_t fault_ms; /* when a fault last began or ended */
+	int64_t until_ms; /* 0 = no comparison is open */
+	int lost;
+	uint32_t yes, no; /* a bit for each member */
+	bool held_back;
+};
+
 struct sim_checks {
 	bool violated;
 	char what[16]; /* "S1" */
@@ -52,6 +61,7 @@ struct sim_checks {
 	int manual_candidate; /* -1 */
 	int64_t manual_ms;
 	struct sim_replaced_request replaced;
+	struct sim_forecast_check forecast;
 	enum ha_task last_task[SIM_NODES];
 	int64_t hand_ms[SIM_NODES];  /* a restart or reinitialisation was asked of it */
 	int64_t raced_ms[SIM_NODES]; /* it asked for the key, and knew of no pause */
@@ -93,6 +103,7 @@ struct sim_checks {
 /* Over all histories of one run of the program. */
 struct sim_coverage {
 	uint64_t timelines_reused, lost_by_reuse;
+	uint64_t forecasts_judged, forecasts_without_leader;
 };
 extern struct sim_coverage sim_coverage;
 

@@ -12,6 +12,7 @@
 #define SHORT_FIRST_SEED  30005001ull
 #define SHORT_SEEDS	  4500u
 #define OPERATIONS_SHARE  10 /* one in so many of these seeds also runs with --operations */
+#define FORECAST_SHARE	  25 /* and for one in so many, a seed with forecasts */
 #define SHORT_LEASE_SHARE 25 /* and for one in so many, a seed with fast_failover runs */
 #define VIP_SHARE	  25 /* and one with a virtual IP */
 #define HALT_SHARE	  10 /* the same for planned stops of everything */
@@ -224,6 +225,11 @@ static bool corpus_history(struct run *r, uint64_t seed, const char *option)
 	return good;
 }
 
+static uint64_t forecast_seed(uint64_t seed)
+{
+	return FORECAST_SEEDS_FROM + seed % (FORECAST_SEEDS_TO - FORECAST_SEEDS_FROM + 1);
+}
+
 static uint64_t short_lease_seed(uint64_t seed)
 {
 	return SHORT_LEASE_SEEDS_FROM + seed % (SHORT_LEASE_SEEDS_TO - SHORT_LEASE_SEEDS_FROM + 1);
@@ -254,6 +260,8 @@ static int run_short(struct run *r, uint64_t seeds, uint64_t from)
 		history(r, seed + i, NULL);
 	for (uint64_t i = 0; i < seeds / OPERATIONS_SHARE && r->failed < 50; i++)
 		corpus_history(r, seed + i, profiles[PROFILE_OPERATIONS].option);
+	for (uint64_t i = 0; i < seeds / FORECAST_SHARE && r->failed < 50; i++)
+		history(r, forecast_seed(seed + i), NULL);
 	for (uint64_t i = 0; i < seeds / SHORT_LEASE_SHARE && r->failed < 50; i++)
 		history(r, short_lease_seed(seed + i), NULL);
 	for (uint64_t i = 0; i < seeds / VIP_SHARE && r->failed < 50; i++)

@@ -165,5 +165,8 @@ unsigned rules_print(void)
 	printf("\n%llu timeline numbers were used twice, %llu times with loss\n",
 		(unsigned long long)sim_coverage.timelines_reused,
 		(unsigned long long)sim_coverage.lost_by_reuse);
+	printf("%llu losses of a leader were compared with the forecasts; after %llu nobody led\n",
+		(unsigned long long)sim_coverage.forecasts_judged,
+		(unsigned long long)sim_coverage.forecasts_without_leader);
 	return wanted - used;
 }

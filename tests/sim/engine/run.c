@@ -164,6 +164,7 @@ void sim_build(struct sim *s, uint64_t seed, const struct sim_fault_mask *drop)
 	busy_profile(s, seed);
 	service_profile(s, seed);
 	stop_profile(s, seed);
+	forecast_profile(s, seed);
 	short_lease_profile(s, seed);
 	vip_profile(s, seed);
 	halt_profile(s, seed);
@@ -224,6 +225,7 @@ static void client(struct sim *s)
 	service_tick(s);
 	halt_tick(s);
 	check_serves(s);
+	check_forecast(s);
 	vip_check_served(s);
 	sim_at(s, s->now_ms + sim_range(&s->rng, 100, 500), EV_CLIENT, -1, 0, 0, NULL);
 }

@@ -125,10 +125,10 @@ static bool read_setting(struct sim_scenario *sc, const char *key, const char *v
 		{ "managed", &set->managed }, { "check_timeline", &set->check_timeline },
 		{ "empty", &sc->empty }, { "bootstrap", &set->have_bootstrap },
 		{ "custom", &set->custom_bootstrap }, { "no_leader", &set->no_leader_methods },
-		{ "standby", &set->standby_cluster }, { "remote", &sc->remote },
-		{ "unkind", &sc->unkind }, { "archiving", &sc->archiving },
-		{ "short_copies", &sc->short_copies }, { "logical_slots", &sc->logical_slots },
-		{ "use_pg_rewind", &set->use_pg_rewind },
+		{ "standby", &set->standby_cluster }, { "forecasts", &sc->forecasts },
+		{ "remote", &sc->remote }, { "unkind", &sc->unkind },
+		{ "archiving", &sc->archiving }, { "short_copies", &sc->short_copies },
+		{ "logical_slots", &sc->logical_slots }, { "use_pg_rewind", &set->use_pg_rewind },
 		{ "remove_on_diverged", &set->remove_on_diverged } };
 	for (unsigned i = 0; i < sizeof(times) / sizeof(times[0]); i++)
 		if (strcmp(key, times[i].key) == 0) {
@@ -256,6 +256,7 @@ void scenario_apply(struct sim *s, const struct sim_scenario *sc)
 		s->settings[1].primary_outage_timeout_ms = sim_outage_timeout_ms(&sc->set);
 	s->settings_count = 1;
 	s->cfg.unkind = sc->unkind;
+	s->cfg.forecasts = sc->forecasts;
 	s->cfg.vip = sc->vip;
 	s->cfg.empty = sc->empty;
 	s->cfg.remote = sc->remote || sc->set.standby_cluster;

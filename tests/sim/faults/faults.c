@@ -276,6 +276,7 @@ void fault_event(struct sim *s, unsigned index, bool begin)
 	} else {
 		sim_log(s, f->hit, "fault %u %s ends", index, fault_name(f->kind));
 	}
+	check_forecast_fault(s, f, begin);
 	if (f->kind == FAULT_SITE_PROMOTED)
 		site_fault(s, f, begin);
 	else if (f->kind >= FAULT_SINGLE_USER && f->kind <= FAULT_BAD_SETTING)

@@ -25,6 +25,9 @@
 	"{\"role\":\"replica\",\"state\":\"running\",\"xlog_location\":9000000,"                   \
 	"\"replication_state\":\"in archive recovery\"" more "}"
 #define CONDITION(name) ",\"conditions\":[{\"name\":\"" name "\",\"fields\":{}}]"
+/* The number is forecast_sync_hash() without /sync. Released versions must agree on it. */
+#define FORECAST(leader, more)                                                                     \
+	",\"forecast\":{\"leader\":\"" leader "\",\"sync\":1471274662," more "}"
 
 static const struct row {
 	const char *what, *leader, *a, *b, *c, *sync;
@@ -85,6 +88,26 @@ static const struct row {
 		"{\"leader\":\"a\",\"sync_standby\":\"b,c\",\"quorum\":1}",
 		{ .sync_mode = SYNC_QUORUM }, .level = "warning",
 		.failover = "no: too few quorum standbys" },
+	{ "a forecast overrides the estimate", "a", LEADER(""),
+		REPLICA(1000, FORECAST("a", "\"ok\":true")), .level = "ok",
+		.failover = "yes, b would" },
+	{ "lag counts at once", "a", LEADER(""),
+		REPLICA(1000, OURS FORECAST("a", "\"ok\":false,\"obstacles\":[\"lag\"]")),
+		.level = "warning", .failover = "no: no replica can" },
+	{ "a reason that only the member knows", "a", LEADER(""),
+		REPLICA(9000000, FORECAST("a", "\"ok\":false,\"reason\":\"r\"")),
+		.level = "warning", .failover = "no: no replica can be promoted; b: r" },
+	{ "a forecast about another leader", "a", LEADER(""),
+		REPLICA(9000000, FORECAST("c", "\"ok\":true")), .level = "warning",
+		.failover = "unknown: b has not yet checked" },
+	{ "a forecast about another /sync", "a", LEADER(""),
+		REPLICA(9000000, FORECAST("a", "\"ok\":true")), NULL,
+		"{\"leader\":\"a\",\"sync_standby\":\"b\"}", { .sync_mode = SYNC_PRIORITY },
+		.level = "warning", .failover = "unknown: b has not yet checked" },
+	{ "a member that the others would wait for", "a", LEADER(""),
+		REPLICA(9000000, FORECAST("a", "\"ok\":true")),
+		REPLICA(9000000, FORECAST("a", "\"ok\":false,\"holds_back\":true")),
+		.level = "warning", .failover = "unknown: the others would yield to c" },
 	{ "commits wait", "a", LEADER(CONDITION("strict_without_standby")), REPLICA(9000000, ""),
 		.level = "critical", .writes = "no: a: commits wait" },
 	{ "cut off from the embedded etcd", "a", LEADER(""),
@@ -149,6 +172,17 @@ static void test_health(void **state)
 		expect_start(r->what, status, "health.data_loss.text", r->loss);
 		expect_start(r->what, status, "health.reboot.text", r->reboot);
 	}
+}
+
+static void test_the_yes_of_a_silent_member_does_not_count(void **state)
+{
+	(void)state;
+	json_auto_t *status = status_of(&(struct row){
+		"", "a", LEADER(""), .b = REPLICA(9000000, FORECAST("a", "\"ok\":true")) });
+	expect_start("it responds", status, "health.failover.text", "yes");
+	status_mark_unreachable(status, "b", "timed out");
+	status_assess(status);
+	expect_start("it is silent", status, "health.failover.text", "no:");
 }
 
 static void test_without_the_dcs_only_a_report_names_the_leader(void **state)
@@ -261,6 +295,7 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_health),
+		cmocka_unit_test(test_the_yes_of_a_silent_member_does_not_count),
 		cmocka_unit_test(test_without_the_dcs_only_a_report_names_the_leader),
 		cmocka_unit_test(test_an_unreachable_member_is_no_candidate),
 		cmocka_unit_test(test_a_data_node_without_a_member_is_not_ok),

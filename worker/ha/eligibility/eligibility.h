@@ -41,6 +41,8 @@ struct ha_peer stray_timeline_undone(const struct step *s, const struct ha_peer 
 unsigned race_peer_obstacles(const struct step *s, const struct ha_peer *p);
 bool race_peer_barred(const struct step *s, const struct ha_peer *p);
 const char *race_barred_text(const struct step *s, const struct ha_peer *p);
+/* Whether a member with less WAL than this standby would leave the leader key to it. */
+bool race_yields_to(const struct step *s, const struct ha_peer *p);
 bool race_peers_allow(struct step *s, const char *former);
 void race_tell_who_was_first(struct step *s);
 

@@ -8,11 +8,14 @@
  * because the callers check /sync before they poll a peer. */
 unsigned race_peer_obstacles(const struct step *s, const struct ha_peer *p)
 {
+	const struct member *key = cluster_member_peek(s->c, p->name);
 	struct candidate m = candidate_of_peer(s->c, p);
 	/* A switchover would pause writes until a lagging candidate has caught up (X300). */
 	bool switchover = failover_request_is_open(s) && s->c->failover_leader[0] != '\0';
 	m.leader_lsn = race_last_position(s);
-	m.trusts_sync = lead_trusts_sync(s->set, s->v->sql) && !switchover;
+	/* A member of a release without forecasts applies the limit to itself in any case. */
+	m.trusts_sync = lead_trusts_sync(s->set, s->v->sql) && !switchover && key != NULL &&
+			key->forecast.answer != FORECAST_NONE;
 	return lead_obstacles(s->c, s->set, &m) & ~(LEAD_NOT_SYNCHRONOUS | LEAD_NO_VOTERS);
 }
 
@@ -184,6 +187,14 @@ static bool peer_ahead(struct step *s, const struct ha_peer *p)
 	return false;
 }
 
+bool race_yields_to(const struct step *s, const struct ha_peer *p)
+{
+	if ((race_peer_obstacles(s, p) & LEAD_UNABLE) || race_peer_barred(s, p))
+		return false;
+	return !s->sync_active ||
+	       (cluster_sync_matches(s->c, p->name) && !str_eq_nocase(s->c->sync_leader, p->name));
+}
+
 bool race_peers_allow(struct step *s, const char *former)
 {
 	int votes = s->quorum_active && cluster_sync_matches(s->c, s->v->name) ? 0 : -1;
@@ -219,6 +230,8 @@ bool race_peers_allow(struct step *s, const char *former)
 			return false;
 		}
 	}
+	s->plan->votes_counted = s->quorum_active;
+	s->plan->spare_votes = votes - s->c->sync_quorum;
 	if (!s->quorum_active || votes >= s->c->sync_quorum)
 		return true;
 	if (ahead == 0 && str_eq(s->c->sync_leader, s->v->name))

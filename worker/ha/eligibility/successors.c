@@ -163,11 +163,27 @@ bool successor_exists(struct step *s, bool exclude_candidate)
 	return able >= need && !voteless;
 }
 
+/* Lag does not count here, because the member gets the missing WAL during the shutdown. */
+static bool would_stay_out(const struct step *s, const struct member *m)
+{
+	return forecast_answer_now(&m->forecast, s->c) == FORECAST_NO &&
+	       m->forecast.obstacles != LEAD_LAG;
+}
+
+/* The key is released as soon as one of these members has the last WAL, so that must be one that
+ * would take over (X301). If none says that it would, the WAL should still reach any of them. */
 void successors_name(struct step *s, struct ha_action *a)
 {
+	bool one_would = false;
 	INVARIANT(a->kind == HA_TASK_START && a->task.kind == TASK_DEMOTE);
 	for (unsigned i = 0; i < s->c->member_count; i++) {
-		if (may_take_over(s, &s->c->members[i], false))
-			plan_name(s, a, s->c->members[i].name);
+		const struct member *m = &s->c->members[i];
+		one_would |= may_take_over(s, m, false) &&
+			     forecast_answer_now(&m->forecast, s->c) == FORECAST_YES;
+	}
+	for (unsigned i = 0; i < s->c->member_count; i++) {
+		const struct member *m = &s->c->members[i];
+		if (may_take_over(s, m, false) && !(one_would && would_stay_out(s, m)))
+			plan_name(s, a, m->name);
 	}
 }

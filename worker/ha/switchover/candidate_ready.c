@@ -38,6 +38,17 @@ static bool reaches_dcs(const struct step *s, const struct member *m)
 	return s->c->failover_leader[0] == '\0' || !m->reports_switchover || m->switchover_seen;
 }
 
+/* Only the candidate knows, for example, whether it reaches the members whose votes it needs. A
+ * manual failover overrides its forecast, and a member that publishes none passes. Its lag has been
+ * checked with a newer LSN (X301). */
+static bool would_win(const struct step *s, const struct member *m)
+{
+	enum forecast_answer answer = forecast_answer_now(&m->forecast, s->c);
+	return s->c->failover_leader[0] == '\0' || answer == FORECAST_NONE ||
+	       answer == FORECAST_YES ||
+	       (answer == FORECAST_NO && m->forecast.obstacles == LEAD_LAG);
+}
+
 /* Whether the candidate has received WAL since the switchover was requested. Its walsender proves
  * nothing, because that process can outlive the connection. A disconnected candidate would miss the
  * shutdown checkpoint, and the primary would have been stopped for nothing (X50, X6). */
@@ -89,6 +100,8 @@ const char *candidates_lack(struct step *s)
 			lack = "the candidate has checksum failures";
 		else if (!reaches_dcs(s, m))
 			lack = "no candidate has confirmed the request in the DCS";
+		else if (!would_win(s, m))
+			lack = "no candidate reports that it would win the leader race";
 		else
 			return NULL;
 	}
