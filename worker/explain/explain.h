@@ -135,6 +135,7 @@ struct explain {
 		enum api_kind kind;
 	} waiters[EXPLAIN_WAITERS];
 	struct loop_timer report_timer;
+	int64_t report_until_ms;
 	struct peer_reports peer_reports;
 
 	/* saved.c */

@@ -25,8 +25,9 @@
 #include "worker/server/upkeep.h"
 #include "worker/server/backup/verification.h"
 
-#define FRESH_MS      500 /* facts of this age are used without a query */
-#define QUERY_WAIT_MS 500 /* after that the report has the facts of the last HA cycle */
+#define FRESH_MS      500  /* facts of this age are used without a query */
+#define QUERY_WAIT_MS 500  /* after that the report has the facts of the last HA cycle */
+#define VOTES_WAIT_MS 1400 /* for a standby whose vote decides; pgregent-api waits for 2 s */
 
 static json_t *conditions_described(const struct explain *ex)
 {
@@ -309,7 +310,10 @@ static void respond_to_all(struct loop *l, void *arg)
 {
 	struct explain *ex = arg;
 	loop_timer_stop(l, &ex->report_timer);
-	forecaster_update(ex->forecaster);
+	if (!forecaster_update(ex->forecaster) && clock_boot_ms() < ex->report_until_ms) {
+		loop_timer_set(l, &ex->report_timer, ex->report_until_ms, respond_to_all, ex);
+		return;
+	}
 	explain_update(ex);
 	for (unsigned i = 0; i < EXPLAIN_WAITERS; i++) {
 		uint64_t id = ex->waiters[i].id;
@@ -365,6 +369,7 @@ bool report_request(struct explain *ex, const struct ipc_msg *m)
 	etcd_nodes_refresh(ex->etcd_nodes);
 	forecaster_refresh(ex->forecaster);
 	store_test_write(ex->server->store);
+	ex->report_until_ms = now_ms + VOTES_WAIT_MS;
 	loop_timer_set(&ex->g->loop, &ex->report_timer, now_ms + QUERY_WAIT_MS, respond_to_all, ex);
 	report_facts_arrived(ex);
 	return true;

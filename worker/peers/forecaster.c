@@ -19,11 +19,16 @@ static bool is_same(const struct forecast *a, const struct forecast *b)
 	       str_eq(a->reason, b->reason);
 }
 
+static void take_responses(struct forecast_poll *poll, const struct peer_round *round)
+{
+	poll->count = round->count;
+	memcpy(poll->peers, round->peers, round->count * sizeof(round->peers[0]));
+}
+
 static void on_polled(void *arg)
 {
 	struct forecaster *fc = arg;
-	fc->poll.count = fc->round.count;
-	memcpy(fc->poll.peers, fc->round.peers, fc->round.count * sizeof(fc->round.peers[0]));
+	take_responses(&fc->poll, &fc->round);
 	fc->poll.asked_ms = clock_boot_ms();
 	fc->due = true;
 	fc->polled(fc->arg);
@@ -59,6 +64,7 @@ static void run(struct forecaster *fc, bool requested)
 	if (g->mem->started_ms == 0)
 		return;
 	fc->due = false;
+	fc->result = fc->for_key;
 	fc->build_view(fc->arg, &view);
 	ha_forecast(&view, g->mem, &fc->poll, &fc->work, &fc->result);
 	if (!fc->round.running && ha_forecast_poll_is_due(&view, &fc->poll, &fc->work, requested)) {
@@ -115,9 +121,21 @@ void forecaster_refresh(struct forecaster *fc)
 	run(fc, true);
 }
 
-void forecaster_update(struct forecaster *fc)
+bool forecaster_update(struct forecaster *fc)
 {
+	struct forecast so_far = { .answer = FORECAST_UNKNOWN };
+	struct ha_view view;
 	run(fc, false);
+	if (!fc->round.running || fc->result.answer != FORECAST_YES)
+		return true;
+	take_responses(&fc->so_far, &fc->round);
+	fc->build_view(fc->arg, &view);
+	ha_forecast(&view, fc->peers->g->mem, &fc->so_far, &fc->work, &so_far);
+	bool settled = is_same(&so_far, &fc->result);
+	fc->result = so_far;
+	if (so_far.answer != FORECAST_YES)
+		fc->result.answer = FORECAST_UNKNOWN;
+	return settled;
 }
 
 bool forecaster_polls(const struct forecaster *fc)

@@ -19,7 +19,7 @@ struct forecaster {
 	struct loop_timer lag_timer;
 	uint64_t snapshot_serial, members_hash;
 	struct peer_round round;
-	struct forecast_poll poll;
+	struct forecast_poll poll, so_far;
 	struct forecast_work work;
 };
 
@@ -28,5 +28,7 @@ void forecaster_got_facts(struct forecaster *fc); /* PostgreSQL has reported its
 void forecaster_follow(struct forecaster *fc);	  /* after each turn of the loop */
 /* Somebody asks for the status, so responses older than a second are renewed. */
 void forecaster_refresh(struct forecaster *fc);
-void forecaster_update(struct forecaster *fc); /* from the newest facts */
+/* Sets `result` from the newest facts. A member that has not responded to the running poll yet
+ * gives no vote. Returns false if its response could improve the result. */
+bool forecaster_update(struct forecaster *fc);
 bool forecaster_polls(const struct forecaster *fc);

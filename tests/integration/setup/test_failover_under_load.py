@@ -1,5 +1,6 @@
 """A cluster of pgregent init fails over while its standbys lag, and `status` says beforehand whether it would."""
 import json
+import time
 
 import pytest
 
@@ -55,6 +56,9 @@ def test_standbys_that_cannot_reach_each_other_promise_no_failover(work):
         first.ok("nft", TABLE + f"ip saddr {second.address} tcp dport 8008 reject with tcp reset")
         reads(f"unknown: the others would yield to {second.name}")
         second.ok("nft", TABLE + f"ip saddr {first.address} tcp dport 8008 drop")
+        time.sleep(1.5)  # A response counts for a second. The next poll only times out after the status is printed.
+        shown = json.loads(leader.run("pgregentctl", "status", "--format", "json").stdout)
+        assert not [m["name"] for m in shown["members"] if m["forecast"] and m["forecast"]["ok"]]
         seen = reads("no: no replica can be promoted")
         assert "it would not get enough quorum votes" in seen["failover"]["text"]
         assert seen["may_fail"]["nodes"] == 0 and not seen["reboot"]["ok"]
