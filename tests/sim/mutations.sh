@@ -140,7 +140,7 @@ handover: the key goes without the last record (S15) | worker/ha/switchover/swit
 race: lag bars a standby with every commit (X300) | common/model/may_lead.c | return set->managed && | return false &&
 forecast: every member seems to respond (X301) | worker/ha/forecast.c | if (p.answered && p.in_recovery && p.position > 0 && p.timeline == w->sql.timeline) | p.timeline = w->sql.timeline; if ((p.answered = p.in_recovery = true))
 forecast: nobody holds the others back (X301) | worker/ha/forecast.c | return !behind && !passes && | return false && !behind && !passes &&
-handover: a switchover ignores the forecast (X301) | worker/ha/switchover/candidate_ready.c | else if (!would_win(s, m)) | else if (false && !would_win(s, m))
+~ handover: a switchover ignores the forecast (X301) | worker/ha/switchover/candidate_ready.c | else if (!would_win(s, m)) | else if (false && !would_win(s, m))
 handover: maximum_lag is ignored | worker/ha/eligibility/successors.c | else if (found & LEAD_LAG) | else if (false)
 handover: nofailover is ignored (in list and answers) | worker/ha/eligibility/successors.c | p->tags.nofailover || p->api_url[0] == '\0') | p->api_url[0] == '\0') | worker/ha/eligibility/peers.c | m.leader_lsn = | m.nofailover = false; m.leader_lsn =
 handover: one vote is enough to hand over | worker/ha/eligibility/successors.c | return s->quorum_active && !named ? (unsigned)s->c->sync_quorum + 1 : 1; | return 1; (void)named;

@@ -240,6 +240,7 @@ void heartbeat_event(struct sim *s, const struct sim_event *ev);
 #define FORECAST_SEEDS_FROM 5200000000ull
 #define FORECAST_SEEDS_TO   5299999999ull
 void forecast_profile(struct sim *s, uint64_t seed);
+void forecast_cut_standbys(struct sim *s, struct sim_fault *f, bool begin);
 void forecast_describe_member(struct sim *s, int node, struct ha_view *v, struct member *m);
 uint64_t forecast_hash(const struct forecast *f);
 void check_forecast_fault(struct sim *s, const struct sim_fault *f, bool begin); /* before it */

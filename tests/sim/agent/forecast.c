@@ -69,15 +69,29 @@ uint64_t forecast_hash(const struct forecast *f)
 
 /* ---- the histories ---- */
 
+/* Cuts a member off from those in the mask `arg`, but not from the leader, which notices nothing.
+ */
+void forecast_cut_standbys(struct sim *s, struct sim_fault *f, bool begin)
+{
+	if (begin)
+		f->other = (int8_t)dcs_leader_node(s);
+	for (int i = 0; i < SIM_NODES && f->hit != f->other; i++) {
+		if (i == f->hit || i == f->other || (f->arg & (1u << i)) == 0)
+			continue;
+		net_cut(s, f->hit, i, begin);
+		net_cut(s, i, f->hit, begin);
+	}
+}
+
 /* An odd seed keeps its random faults. An even one gets up to three faults that last, and loses its
  * leader when the members have had time to notice them. */
 void forecast_profile(struct sim *s, uint64_t seed)
 {
-	static const enum sim_fault_kind kinds[] = { FAULT_NET_SPLIT, FAULT_NET_ONE_WAY,
-		FAULT_STORE_CUT, FAULT_STORE_NO_ANSWERS, FAULT_NODE_OFF, FAULT_PG_LAG,
-		FAULT_PG_HANG, FAULT_PG_FREEZE, FAULT_REPLAY_PAUSED, FAULT_REPLICATION_CUT,
-		FAULT_OP_NOFAILOVER, FAULT_OP_SWITCHOVER_ANY, FAULT_WATCHDOG_BROKEN,
-		FAULT_WATCH_STALL };
+	static const enum sim_fault_kind kinds[] = { FAULT_STANDBYS_CUT, FAULT_STANDBYS_CUT,
+		FAULT_STANDBYS_CUT, FAULT_NET_SPLIT, FAULT_NET_ONE_WAY, FAULT_STORE_CUT,
+		FAULT_STORE_NO_ANSWERS, FAULT_NODE_OFF, FAULT_PG_LAG, FAULT_PG_HANG,
+		FAULT_PG_FREEZE, FAULT_REPLAY_PAUSED, FAULT_REPLICATION_CUT, FAULT_OP_NOFAILOVER,
+		FAULT_OP_SWITCHOVER_ANY, FAULT_WATCHDOG_BROKEN, FAULT_WATCH_STALL };
 	struct rng r;
 	if (seed < FORECAST_SEEDS_FROM || seed > FORECAST_SEEDS_TO)
 		return;

@@ -364,6 +364,8 @@ static int until_caught(struct run *r, uint64_t count, uint64_t from)
 	}
 	chosen_profile = PROFILE_PLAIN;
 	for (uint64_t i = from; i < from + count && !caught; i++)
+		caught = !history(r, forecast_seed(i), NULL);
+	for (uint64_t i = from; i < from + count && !caught; i++)
 		caught = !history(r, vip_seed(i), NULL) || !history(r, halt_seed(i), NULL);
 	if (caught)
 		printf("caught after %llu by %s\n", (unsigned long long)(r->passed + r->failed),

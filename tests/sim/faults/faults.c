@@ -279,6 +279,8 @@ void fault_event(struct sim *s, unsigned index, bool begin)
 	check_forecast_fault(s, f, begin);
 	if (f->kind == FAULT_SITE_PROMOTED)
 		site_fault(s, f, begin);
+	else if (f->kind == FAULT_STANDBYS_CUT)
+		forecast_cut_standbys(s, f, begin);
 	else if (f->kind >= FAULT_SINGLE_USER && f->kind <= FAULT_BAD_SETTING)
 		by_hand_fault(s, f, begin);
 	else if (f->kind >= FAULT_CHECKPOINTER_BUSY && f->kind <= FAULT_BULK_WRITE)
