@@ -256,6 +256,25 @@ static json_t *describe_failover(const struct assessment *a, const json_t *best,
 
 /* ---- what may be lost ---- */
 
+/* A synchronous standby may confirm WAL that is not on its disk yet. */
+static void add_unflushed_commits(const struct assessment *a, struct buf *text)
+{
+	if (str_eq(json_path_str(a->leader, "synchronous_commit"), "remote_write")) {
+		buf_adds(text, "; but the last ones if the standby loses power too, because "
+			       "synchronous_commit is remote_write");
+		return;
+	}
+	for (size_t i = 0; i < json_array_size(a->members); i++) {
+		const json_t *m = json_array_get(a->members, i);
+		const json_t *unsafe = condition_with(m, 0, CONDITION_NOT_CRASH_SAFE);
+		if (unsafe != NULL && is_synchronous(m)) {
+			buf_addf(text, "; but some if %s loses power too, because its %s is off",
+				json_path_str(m, "name"), json_path_str(unsafe, "fields.setting"));
+			return;
+		}
+	}
+}
+
 static json_t *assess_data_loss(const struct assessment *a, const json_t *best)
 {
 	AUTO(buf) text = BUF_INIT(ENTRY_TEXT_BYTES);
@@ -282,6 +301,7 @@ static json_t *assess_data_loss(const struct assessment *a, const json_t *best)
 		synchronous = false;
 	} else if (synchronous) {
 		buf_adds(&text, "no acknowledged commit: replication is synchronous");
+		add_unflushed_commits(a, &text);
 	} else {
 		text_of_bytes(json_path_int(best, "lag_bytes"), &text);
 		buf_adds(&text, " of WAL now; replication is asynchronous, so up to ");

@@ -5,7 +5,7 @@ cd "$(dirname "$0")/../.." || exit 1
 . tests/run/totals.sh
 bad=0
 base="common/core/ common/ext/ common/model/"
-pure="common/model/ common/core/str.h common/core/utf8.h common/core/hash.h common/core/limits.h common/core/minmax.h common/core/invariant.h common/core/ipc/vip_contract.h"
+pure="common/model/ common/core/str.h common/core/utf8.h common/core/hash.h common/core/limits.h common/core/minmax.h common/core/invariant.h common/core/hash.h common/core/ipc/vip_contract.h"
 # The subjects of the HA rules. Each may include only those before it.
 subjects="base|citus|slots|sync|failsafe|cluster_ops|eligibility|switchover|space|bootstrap|repair|replica|outage|leader|election|requests|postgres|stop|lease"
 allowed() { # file -> regular expressions, separated by spaces, for the start of what it may include

@@ -181,6 +181,8 @@ static void add_postgres(const struct explain *ex, json_t *out)
 	json_object_set_new(out, "protects_commits",
 		f->valid ? json_boolean(f->commit_module_revision >= COMMIT_MODULE_REVISION_MIN)
 			 : json_null());
+	json_object_set_new(out, "synchronous_commit",
+		json_string_or_null(f->valid ? f->synchronous_commit : NULL));
 	json_object_set_new(out, "reloading", json_boolean(upkeep_reloading(srv)));
 	json_object_set_new(out, "standbys", standbys_of(ex->store->c, f));
 	json_object_set_new(out, "missing_standbys", json_integer(missing_standbys(f)));

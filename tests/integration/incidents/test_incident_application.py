@@ -170,6 +170,11 @@ def a_role_that_waits_for_no_standby(c, op):
     assert not loss["synchronous"] and "role app" in loss["text"], loss
     n0.sql("ALTER ROLE app RESET synchronous_commit")
     op.gone("some_commits_not_synchronous")
+    n0.sql("ALTER SYSTEM SET synchronous_commit = remote_write")
+    n0.sql("SELECT pg_reload_conf()")
+    wait_until(lambda: "if the standby loses power too" in health(op)["data_loss"]["text"], BOUND, "Could lose names remote_write")
+    n0.sql("ALTER SYSTEM RESET synchronous_commit")
+    n0.sql("SELECT pg_reload_conf()")
 
 
 def the_wraparound_limit(c, op):

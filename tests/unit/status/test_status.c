@@ -84,6 +84,13 @@ static const struct row {
 		REPLICA(8999000, ""), "{\"leader\":\"a\",\"sync_standby\":\"c\"}",
 		{ .sync_mode = SYNC_PRIORITY }, .level = "ok", .failover = "yes, c would",
 		.loss = "no acknowledged commit" },
+	{ "the synchronous standby does not flush", "a", LEADER(""), REPLICA(9000000, ""),
+		REPLICA(9000000, ",\"conditions\":[{\"name\":\"not_crash_safe\","
+				 "\"fields\":{\"setting\":\"fsync\"}}]"),
+		"{\"leader\":\"a\",\"sync_standby\":\"c\"}", { .sync_mode = SYNC_PRIORITY },
+		.level = "warning",
+		.loss = "no acknowledged commit: replication is synchronous; but some if c loses "
+			"power too, because its fsync is off" },
 	{ "a quorum standby is gone", "a", LEADER(""), REPLICA(9000000, ""), NULL,
 		"{\"leader\":\"a\",\"sync_standby\":\"b,c\",\"quorum\":1}",
 		{ .sync_mode = SYNC_QUORUM }, .level = "warning",
