@@ -139,6 +139,19 @@ static const char *cluster_obstacle(const struct assessment *a, const json_t *he
 	return NULL;
 }
 
+/* A witness runs no worker, so nothing is known about its next start. */
+static void say_yes(const struct assessment *a, struct buf *text)
+{
+	const json_t *nodes = json_path(a->status, "dcs.nodes");
+	buf_adds(text, "yes, any one node");
+	for (size_t i = 0; i < json_array_size(nodes); i++) {
+		if (is_true(json_array_get(nodes, i), "witness")) {
+			buf_adds(text, "; whether a witness would come back is not checked");
+			return;
+		}
+	}
+}
+
 json_t *reboot_assess(const struct assessment *a, const json_t *health)
 {
 	AUTO(buf) text = BUF_INIT(ENTRY_TEXT_BYTES);
@@ -151,6 +164,7 @@ json_t *reboot_assess(const struct assessment *a, const json_t *health)
 	if (text.len == 0)
 		any_member(a, start_is_unproven, &text);
 	bool ok = text.len == 0;
-	buf_adds(&text, ok ? "yes, any one node" : "");
+	if (ok)
+		say_yes(a, &text);
 	return assessment_answer(json_boolean(ok), &text);
 }

@@ -237,7 +237,8 @@ static void test_a_data_node_without_a_member_is_not_ok(void **state)
 		status_assess(status);
 		expect_start("node", status, "health.level", witness ? "ok" : "warning");
 		expect_start("node", status, "health.reboot.text",
-			witness ? "yes" : "no: d is not streaming");
+			witness ? "yes, any one node; whether a witness would come back"
+				: "no: d is not streaming");
 	}
 }
 
