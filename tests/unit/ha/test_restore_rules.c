@@ -22,6 +22,7 @@ enum twist {
 	TO_LATEST = 1 << 10, /* otherwise to an LSN */
 	NEW_TIMELINE = 1 << 11,
 	STOPPED = 1 << 12, /* by the restore */
+	STANDBY_LEADER = 1 << 13,
 };
 
 static const struct row {
@@ -104,6 +105,8 @@ static const struct row {
 		"giving up", RESTORE_STEP_DISCARD, RESTORE_NONE },
 	{ "is cloned", RESTORE_RESTORED, "b", "b", 'E', NEW_LEADER, "trying to bootstrap", NO_STEP,
 		RESTORE_NONE },
+	{ "also from a standby leader", RESTORE_RESTORED, "b", "b", 'E',
+		NEW_LEADER | STANDBY_LEADER, "trying to bootstrap", NO_STEP, RESTORE_NONE },
 	{ "a marked copy may lag", RESTORE_RESTORED, "b", "b", 'R', MARKED, "no action", NO_STEP,
 		RESTORE_NONE },
 };
@@ -133,7 +136,8 @@ static void describe(struct fx *f, const struct row *r)
 	f->c.status_timeline = r->twists & TAKEN ? TIMELINE : 0;
 	if (r->twists & NEW_LEADER) {
 		f->members[1].timeline = TIMELINE;
-		FX_SET(f->members[1].role, "primary");
+		FX_SET(f->members[1].role,
+			r->twists & STANDBY_LEADER ? "standby_leader" : "primary");
 	}
 	*facts = (struct restore_facts){ .known = !(r->twists & UNKNOWN),
 		.mark = r->twists & MARKED ? ID : 0,

@@ -155,7 +155,7 @@ static bool lead(struct step *s)
 static bool leader_has_data(const struct step *s, const struct restore *r)
 {
 	const struct member *m = s->unlocked ? NULL : cluster_leader_peek(s->c);
-	return m != NULL && m->timeline >= r->data_timeline && str_eq(m->role, "primary") &&
+	return m != NULL && m->timeline >= r->data_timeline && member_reports_leading(m) &&
 	       str_eq(m->state, "running");
 }
 
