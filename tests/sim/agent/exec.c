@@ -145,12 +145,10 @@ static uint64_t hash_parts(const struct member *m)
 	       (uint64_t)(m->pg_upgrade_id * PGU_PART_COUNT + m->pg_upgrade_part);
 }
 
-static void touch_member(struct sim *s, int node)
+static void describe_member(struct sim *s, int node, struct member *m)
 {
 	struct sim_node *n = &s->nodes[node];
 	struct sim_worker *w = &n->w;
-	struct sim_op *op = store_op(s, node, DCS_TOUCH_MEMBER);
-	struct member *m = &op->member;
 	struct ha_view v;
 	view_build(s, node, &v, NULL);
 	sim_put(m->name, sizeof(m->name), sim_name(node));
@@ -187,6 +185,15 @@ static void touch_member(struct sim *s, int node)
 		if (n->pg.streaming)
 			sim_put(m->replication_state, sizeof(m->replication_state), "streaming");
 	}
+}
+
+static void touch_member(struct sim *s, int node)
+{
+	struct sim_node *n = &s->nodes[node];
+	struct sim_worker *w = &n->w;
+	struct sim_op *op = store_op(s, node, DCS_TOUCH_MEMBER);
+	struct member *m = &op->member;
+	describe_member(s, node, m);
 	uint64_t hash = hash_word(m->state) ^ hash_word(m->role) * 3 ^ hash_tags(&m->tags) * 5 ^
 			(uint64_t)m->timeline * 977 ^ m->xlog_location ^
 			(uint64_t)m->checkpoint_pending << 60 ^ (uint64_t)n->pg.streaming << 61 ^

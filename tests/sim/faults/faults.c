@@ -260,23 +260,8 @@ static void operator(struct sim *s, struct sim_fault *f, bool begin)
 	}
 }
 
-void fault_event(struct sim *s, unsigned index, bool begin)
+static void apply_fault(struct sim *s, struct sim_fault *f, bool begin)
 {
-	struct sim_fault *f = &s->faults.list[index];
-	rules_new_fact(s);
-	if (begin) {
-		int leader = f->node == FAULT_ON_HOLDER ? s->vip.announced_by : dcs_leader_node(s);
-		f->hit = f->node >= 0 ? f->node : (int8_t)leader;
-		if (f->hit < 0)
-			f->hit = (int8_t)(f->arg % s->cfg.member_count);
-		sim_log(s, f->hit, "FAULT %u %s for %" PRId64 " ms arg %u", index,
-			fault_name(f->kind), f->for_ms, f->arg);
-	} else if (f->hit < 0) {
-		return;
-	} else {
-		sim_log(s, f->hit, "fault %u %s ends", index, fault_name(f->kind));
-	}
-	check_forecast_fault(s, f, begin);
 	if (f->kind == FAULT_SITE_PROMOTED)
 		site_fault(s, f, begin);
 	else if (f->kind == FAULT_STANDBYS_CUT)
@@ -323,6 +308,26 @@ void fault_event(struct sim *s, unsigned index, bool begin)
 		operator(s, f, begin);
 	else if (!process_fault(s, f, begin) && !pg_fault(s, f, begin))
 		net_fault(s, f, begin);
+}
+
+void fault_event(struct sim *s, unsigned index, bool begin)
+{
+	struct sim_fault *f = &s->faults.list[index];
+	rules_new_fact(s);
+	if (begin) {
+		int leader = f->node == FAULT_ON_HOLDER ? s->vip.announced_by : dcs_leader_node(s);
+		f->hit = f->node >= 0 ? f->node : (int8_t)leader;
+		if (f->hit < 0)
+			f->hit = (int8_t)(f->arg % s->cfg.member_count);
+		sim_log(s, f->hit, "FAULT %u %s for %" PRId64 " ms arg %u", index,
+			fault_name(f->kind), f->for_ms, f->arg);
+	} else if (f->hit < 0) {
+		return;
+	} else {
+		sim_log(s, f->hit, "fault %u %s ends", index, fault_name(f->kind));
+	}
+	check_forecast_fault(s, f, begin);
+	apply_fault(s, f, begin);
 	if (!begin)
 		f->hit = -1;
 }
