@@ -425,7 +425,8 @@ struct ha_request_memory {
 	/* A restart with pending changes (X242): when it became due, when the DCS was last read for
 	 * it, and until when it waits for another member. 0 = there is no such restart or wait. */
 	int64_t guarded_since_ms, snapshot_ms, waits_until_ms;
-	int32_t restarted_for_version; /* the last installed version that X241 has acted on */
+	int32_t restarted_for_version;	 /* the last installed version that X241 has acted on */
+	int64_t restarted_for_memory_ms; /* when it last acted on lost shared memory; 0 = never */
 };
 
 /* pgregentctl stop and start. */

@@ -22,6 +22,9 @@ enum collation_fitness {
 
 struct service_facts {
 	enum service_fault fault;
+	/* Sessions fail because PostgreSQL's files in /dev/shm were removed, as systemd-logind does
+	 * with RemoveIPC. Only a restart creates them again. */
+	bool lost_shared_memory;
 	enum collation_fitness collation;
 	/* Its own published address takes no connection, and did earlier. */
 	bool own_address_fails;

@@ -73,6 +73,27 @@ def test_a_leader_that_starts_no_backend_steps_down(make, fault, error):
     wait_until(n0.streams_from_somebody, BOUND, "n0 follows")
 
 
+def test_a_standby_whose_shared_memory_was_removed_is_restarted(make):
+    c, op = start(make, 2, service_check_interval=5)
+    n0, n1 = c.members
+    if int(n1.sql("SHOW server_version_num")[0][0]) < 150000:
+        pytest.skip("before version 15 a new session needs no dynamic shared memory")
+    n0.sql("SELECT 1; " + "".join(f"CREATE TABLE t{i} ();" for i in range(1500)))
+    c.wait_followed(n0)
+    wait_until(lambda: n1.try_sql("SELECT count(*) FROM t1499"), BOUND, "n1 has the tables")
+    # The statistics of so many tables outgrow the main segment.
+    n1.sql("".join(f"SELECT FROM t{i};" for i in range(1500)) + "SELECT 1")
+    with contextlib.closing(connect(n1)) as session, open(f"/proc/{session.get_backend_pid()}/maps") as maps:
+        segments = {line.split()[-1] for line in maps if "/dev/shm/PostgreSQL." in line}
+    before = n1.postmaster()
+    for path in segments:
+        os.unlink(path)
+    wait_until(lambda: n1.try_sql("SELECT 1") is None, BOUND, "sessions fail")
+    wait_until(lambda: n1.try_sql("SELECT 1"), BOUND, "sessions work again")
+    assert n1.postmaster() != before and "its shared memory was removed" in n1.proc.text()
+    op.all_clear()
+
+
 def test_logins_that_wait_for_a_lock_are_no_fault_of_the_machine(make):
     c, op = start(make, 2, primary_outage_timeout=10, service_check_interval=5)
     n0 = c.members[0]

@@ -229,6 +229,17 @@ static void fail_over_to_other_collation(struct fx *f)
 	failover_to(f, "", "c");
 	peer_ahead_sorts_differently(f);
 }
+static void lost_shared_memory(struct fx *f)
+{
+	f->v.service.lost_shared_memory = true;
+}
+
+static void lost_shared_memory_again(struct fx *f)
+{
+	lost_shared_memory(f);
+	f->m.request.restarted_for_memory_ms = FX_NOW - 1000;
+}
+
 static void update_blocks_receiver(struct fx *f)
 {
 	f->v.blocking_update = 150020;
@@ -1499,6 +1510,10 @@ static const struct row rows[] = {
 		"E-M", HA_TASK_START, 100 + DEMOTE_GRACEFUL, VERDICT_HOLD, "demoting myself" },
 	{ "X241 restart for an update", "b", LOCK_NONE, 'R', update_blocks_receiver, "X241",
 		HA_TASK_START, TASK_RESTART, VERDICT_NONE, "installed version 15.20" },
+	{ "X241 restart for lost shared memory", "b", LOCK_NONE, 'R', lost_shared_memory, "X241",
+		HA_TASK_START, TASK_RESTART, VERDICT_NONE, "shared memory was removed" },
+	{ "X241 but not in a loop", "b", LOCK_NONE, 'R', lost_shared_memory_again, "E6", QUIET,
+		VERDICT_NONE, "no action" },
 	{ "X241 not in maintenance mode", "b", LOCK_NONE, 'R', update_blocks_paused, "E6", QUIET,
 		VERDICT_NONE, "no action" },
 	{ "X241 once for a version", "b", LOCK_NONE, 'R', update_blocks_again, "E6", QUIET,

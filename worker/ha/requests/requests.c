@@ -6,6 +6,8 @@
 #include "worker/ha/requests/requests.h"
 #include "worker/ha/sync/sync.h"
 
+#define RESTART_AGAIN_MS 60000
+
 bool ha_effective_nosync(const struct ha_view *view, const struct ha_memory *memory)
 {
 	return view->set->tags.nosync || memory->request.nosync_until_ms != 0;
@@ -243,21 +245,46 @@ bool restart_while_down(struct step *s)
 	return restart_now(s, s->v->request.restart_timeout_ms, RULE_N1, upstream);
 }
 
-/* Restarts a standby whose running version cannot load the WAL receiver of the installed one. It
- * waits for a leader, because a restart would delay a failover. One attempt is made for each
- * installed version, so that there is no loop if the restart is refused or does not help (X241). */
-static bool restart_for_update(struct step *s)
+/* A standby waits for a leader before it restarts by itself, because that would delay a failover.
+ */
+static bool may_restart_standby(const struct step *s)
 {
-	int32_t version = s->v->blocking_update;
-	if (version == 0 || version == s->m->request.restarted_for_version || s->paused ||
-		s->primary || s->unlocked || (s->has_lock && !s->standby))
-		return false;
-	s->m->request.restarted_for_version = version;
+	return !s->paused && !s->primary && !s->unlocked && (!s->has_lock || s->standby);
+}
+
+static void restart_standby(struct step *s)
+{
 	struct ha_action *a = plan_task(s, TASK_RESTART);
 	a->task.start.role = s->v->role;
 	a->task.timeout_ms = s->set->primary_start_timeout_ms;
 	restart_is_awaited(s, a->task.timeout_ms);
 	s->plan->log_level = HA_LOG_WARNING;
+}
+
+/* Such a standby still streams, so it could win a leader race and then serve no client (X241). */
+static bool restart_for_shared_memory(struct step *s)
+{
+	int64_t last_ms = s->m->request.restarted_for_memory_ms;
+	if (!s->v->service.lost_shared_memory || !may_restart_standby(s) ||
+		(last_ms != 0 && s->v->now_ms - last_ms < RESTART_AGAIN_MS))
+		return false;
+	s->m->request.restarted_for_memory_ms = s->v->now_ms;
+	restart_standby(s);
+	return plan_done(s, RULE_X241,
+		"restarting PostgreSQL: new sessions fail, because its shared memory was removed");
+}
+
+/* Restarts a standby whose running version cannot load the WAL receiver of the installed one. One
+ * attempt is made for each installed version, so that there is no loop if the restart is refused or
+ * does not help (X241). */
+static bool restart_for_update(struct step *s)
+{
+	int32_t version = s->v->blocking_update;
+	if (version == 0 || version == s->m->request.restarted_for_version ||
+		!may_restart_standby(s))
+		return false;
+	s->m->request.restarted_for_version = version;
+	restart_standby(s);
 	return plan_done(s, RULE_X241,
 		"restarting PostgreSQL: it cannot load the WAL receiver of the installed version "
 		"%d.%d",
@@ -281,7 +308,8 @@ bool rule_restart(struct step *s)
 	char why[RESTART_WHY_BYTES];
 	if (!r->restart && !r->scheduled_restart_due && !scheduled_restart(s)) {
 		restart_ended(s);
-		return restart_for_update(s) || restart_for_commits(s);
+		return restart_for_update(s) || restart_for_shared_memory(s) ||
+		       restart_for_commits(s);
 	}
 	switch (restart_guard(s, !r->restart, why)) {
 	case RESTART_ALLOWED: break;

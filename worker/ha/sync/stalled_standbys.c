@@ -96,7 +96,7 @@ static bool must_go(struct step *s, const struct candidate *c, const struct ha_s
 
 unsigned stalled_standbys_drop(struct step *s, struct candidate *list, unsigned count)
 {
-	struct ha_standby_behind behind[LIMIT_MEMBERS];
+	struct ha_standby_behind behind[LIMIT_MEMBERS] = { 0 };
 	struct replacement other = { 0 };
 	unsigned kept = 0;
 	uint64_t top = 0;

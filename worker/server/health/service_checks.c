@@ -53,6 +53,9 @@ static void derive_facts(struct service_checks *sc)
 	sc->facts.fault = sc->volumes.outcome == CHECK_FAULT   ? SERVICE_FAULT_VOLUME
 			  : sc->session.outcome == CHECK_FAULT ? SERVICE_FAULT_SESSIONS
 							       : SERVICE_FAULT_NONE;
+	/* The name of a segment is the same in every language of the message. */
+	sc->facts.lost_shared_memory = sc->session.outcome == CHECK_FAULT &&
+				       strstr(sc->session.reason, "/PostgreSQL.") != NULL;
 	bool own = str_eq(sc->address_of, sc->srv->pg.name);
 	sc->facts.own_address_fails = own && sc->address.outcome == CHECK_FAULT;
 	sc->facts.own_address_passed_ms =
