@@ -10,7 +10,8 @@ from members.sync_key import wait_promise
 
 def run_single_user(m, statement):
     os.unlink(m.dir + "/data/standby.signal")
-    subprocess.run([pg_bin("postgres"), "--single", "-D", m.dir + "/data", "postgres"], input=statement + "\n", text=True, check=True,
+    subprocess.run([pg_bin("postgres"), "--single", "-D", m.dir + "/data", "-c", "synchronous_standby_names=", "postgres"],
+                   input=statement + "\n", text=True, check=True,
                    capture_output=True, timeout=BOUND)
     open(m.dir + "/data/standby.signal", "w").close()
 

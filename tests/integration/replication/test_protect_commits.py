@@ -161,10 +161,10 @@ def test_a_process_with_old_settings_does_not_open_admission(make):
         reconfigure(m, "tags: {}", "tags: {nofailover: true}")
         stop(m)
     n0.start()
-    wait_until(lambda: ask(n0, "SHOW synchronous_standby_names") == "", BOUND, "the former primary runs as a standby")
+    wait_until(lambda: ask(n0, "SELECT pg_is_in_recovery()"), BOUND, "the former primary runs as a standby")
     logins = [slow_login(n0), slow_login(n0, application_name="pgregent test")]
     long_statement = run_aside(n0, """DO $$ BEGIN WHILE pg_is_in_recovery() LOOP PERFORM pg_sleep(0.05); END LOOP;
-        ASSERT current_setting('synchronous_standby_names') = '' AND current_setting('pgregent_commits.admits_clients') = 'off'; END $$""",
+        ASSERT current_setting('synchronous_standby_names') NOT LIKE '%n1%' AND current_setting('pgregent_commits.admits_clients') = 'off'; END $$""",
                                application_name="pgregent test")
     wait_until(lambda: ask(n0, "SELECT pid FROM pg_stat_activity WHERE wait_event = 'PgSleep'"), BOUND, "the statement runs")
     reconfigure(n0, "{nofailover: true}", "{}")
@@ -213,8 +213,14 @@ def test_a_promoted_standby_admits_no_writer_before_its_commits_wait(make):
         (end,), = own(n1, "SELECT pg_current_wal_flush_lsn()")
         caught_up = f"SELECT pid FROM pg_stat_replication WHERE sync_state = 'quorum' AND flush_lsn >= '{end}'"
         wait_until(lambda: ask(n1, caught_up), BOUND, "n2 has its WAL")
-        assert REFUSAL in refusal(n1)
-    wait_until(lambda: not refusal(n1), BOUND, "clients are admitted")
+        # As a standby, n1 has had a placeholder in synchronous_standby_names, so it needs no word from its checkpointer now.
+        wait_until(lambda: not refusal(n1), BOUND, "clients are admitted")
+        with frozen(pid_of(n2, "walreceiver")):
+            insert = run_aside(n1, "INSERT INTO t VALUES (1)")
+            wait_until(lambda: insert or ask(n1, "SELECT pid FROM pg_stat_activity WHERE wait_event = 'SyncRep' AND query LIKE 'INSERT%'"),
+                       BOUND, "the commit returns or waits")
+            assert not insert
+    assert wait_until(lambda: insert, BOUND, "the commit returns") == ["done"]
 
 
 def test_post_bootstrap_is_admitted_in_strict_mode(work):

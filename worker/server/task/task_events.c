@@ -75,7 +75,9 @@ void task_record_end(struct server *srv, const struct co *co)
 {
 	utf8_copy(srv->failure.of_rewind_check, sizeof(srv->failure.of_rewind_check),
 		srv->task == TASK_REWIND_CHECK && !co->result_ok ? co->result_text : "");
-	if (is_check(srv->task))
+	/* A former leader may learn its upstream while it starts (X77, X282). That ends only the
+	 * wait for the start, so it is no failure. */
+	if (is_check(srv->task) || (co->cancelled && srv->task == TASK_FOLLOW_AFTER_DEMOTION))
 		return;
 	event(srv->g, co->result_ok ? EVENT_OPERATION_FINISHED : EVENT_OPERATION_FAILED,
 		.operation = task_label(srv->task), .reason = co->result_text,
