@@ -1,6 +1,6 @@
 /* create-app: a role with a password, its database, and its connection strings. Each step can be
- * repeated. The role's comment tells a later run that the role is ours, and whether its password
- * was ever printed. Part of pgregentctl. */
+ * repeated. A setting of the role tells a later run that the role is ours, and its comment whether
+ * its password was ever printed. Part of pgregentctl. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -8,6 +8,7 @@
 #include "common/core/runfile.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
+#include "common/model/applications.h"
 #include "ctl/explain/connect.h"
 #include "ctl/explain/text.h"
 #include "ctl/groups.h"
@@ -17,11 +18,9 @@
 #define NAME_BYTES_MAX 63
 #define SQL_BYTES      2048
 #define CA_BYTES       (1024 * 1024)
-#define MARK	       "created by pgregentctl create-app"
+#define MARK	       APP_COMMENT
 #define MARK_UNSHOWN   MARK ", which has not finished"
-#define OPTIONS                                                                                    \
-	"-c search_path=pg_catalog -c role=none -c statement_timeout=0 -c lock_timeout=0"          \
-	" -c client_encoding=UTF8 -c client_min_messages=error"
+#define CLAIM	       " SET " APP_SETTING " = on"
 
 /* Two runs take turns. That includes a killed run, whose last statement the server still executes.
  */
@@ -40,13 +39,22 @@ static const char state_sql[] =
 	"SELECT pg_is_in_recovery(), $1::text::name::text = $1 AND $2::text::name::text = $2,"
 	" (SELECT coalesce(shobj_description(oid, 'pg_authid'), '') FROM pg_roles"
 	" WHERE rolname = $1::text::name), (SELECT pg_get_userbyid(datdba) FROM pg_database"
-	" WHERE datname = $2::text::name)";
+	" WHERE datname = $2::text::name), EXISTS (SELECT FROM pg_database"
+	" WHERE datname = $2::text::name AND " APP_DATABASE_IS_CLOSED ")";
+/* Release 0.4.0 wrote only the comment. Such a role is ours unless somebody else can have made it:
+ * an older role with CREATEROLE, or one that administers it. */
+static const char forger_sql[] =
+	"SELECT f.rolname FROM pg_roles r, pg_roles f WHERE r.rolname = $1::text::name"
+	" AND NOT coalesce('" APP_SETTING "=on' = ANY (r.rolconfig), false) AND NOT f.rolsuper"
+	" AND (f.rolcreaterole AND f.oid < r.oid OR f.oid IN (SELECT member FROM pg_auth_members"
+	" WHERE roleid = r.oid AND admin_option)) ORDER BY 1 LIMIT 1";
 
 struct run {
 	struct app app;
 	PGconn *conn;
 	char password[PASSWORD_CHARS + 1];
 	bool creates_role, creates_database, sets_password;
+	bool database_exists; /* an interrupted run may have left it closed */
 };
 
 static void check_name(const char *what, const char *name)
@@ -65,32 +73,36 @@ static void check_name(const char *what, const char *name)
 			what, name);
 }
 
-static PGresult *checked(const struct run *r, PGresult *result, const char *doing)
-{
-	ExecStatusType status = PQresultStatus(result);
-	if (status == PGRES_COMMAND_OK || status == PGRES_TUPLES_OK)
-		return result;
-	const char *why = PQresultErrorField(result, PG_DIAG_MESSAGE_PRIMARY);
-	why = why != NULL ? why : sql_error(r->conn);
-	fail("Could not %s: %.*s\nYou can safely repeat the command.", doing,
-		(int)strcspn(why, "\n"), why);
-}
-
 static void execute(const struct run *r, const char *sql, const char *doing)
 {
-	PQclear(checked(r, sql_run(r->conn, sql, SQL_SHORT_MS), doing));
-}
-
-static void add_name(struct buf *sql, const char *before, const char *name)
-{
-	buf_adds(sql, before);
-	buf_add_quoted(sql, '"', name);
+	PQclear(app_checked(r->conn, sql_run(r->conn, sql, SQL_SHORT_MS), doing));
 }
 
 static void add_mark(const struct run *r, struct buf *sql, const char *mark)
 {
-	add_name(sql, "COMMENT ON ROLE ", r->app.role);
+	app_add_name(sql, "ALTER ROLE ", r->app.role);
+	app_add_name(sql, CLAIM "; COMMENT ON ROLE ", r->app.role);
 	buf_addf(sql, " IS '%s'", mark);
+}
+
+static void refuse_forged_role(const struct run *r)
+{
+	AUTO(buf) forger = BUF_INIT(SQL_BYTES);
+	AUTO(buf) claim = BUF_INIT(SQL_BYTES);
+	PGresult *found = app_checked(r->conn,
+		sql_run_params(r->conn, forger_sql,
+			(struct sql_params){ .values = &r->app.role, .count = 1 }, SQL_SHORT_MS),
+		"look up who has created the role");
+	if (PQntuples(found) > 0) {
+		buf_add_shown(&forger, PQgetvalue(found, 0, 0));
+		app_add_name(&claim, "ALTER ROLE ", r->app.role);
+		fail("The role %s exists, and the role %s may have created it with the comment of "
+		     "create-app. Nothing was changed; choose another name.\nIf you know that "
+		     "create-app of release 0.4.0 has created it, confirm that in pgregentctl psql:"
+		     "\n  %s" CLAIM ";",
+			r->app.role, buf_str(&forger), buf_str(&claim));
+	}
+	PQclear(found);
 }
 
 /* Every refusal comes from here, before the first change. */
@@ -99,13 +111,14 @@ static void plan(struct run *r, bool new_password)
 	const char *const names[] = { r->app.role, r->app.database };
 	execute(r, patient_sql, "prepare the session");
 	execute(r, lock_sql, "wait for another create-app");
-	PGresult *state = checked(r,
+	PGresult *state = app_checked(r->conn,
 		sql_run_params(r->conn, state_sql,
 			(struct sql_params){ .values = names, .count = 2 }, SQL_SHORT_MS),
 		"look up the role and the database");
 	const char *mark = PQgetvalue(state, 0, 2), *owner = PQgetvalue(state, 0, 3);
 	r->creates_role = PQgetisnull(state, 0, 2);
-	r->creates_database = PQgetisnull(state, 0, 3);
+	r->database_exists = !PQgetisnull(state, 0, 3);
+	r->creates_database = !r->database_exists || str_eq(PQgetvalue(state, 0, 4), "t");
 	r->sets_password = new_password || !str_eq(mark, MARK);
 	if (str_eq(PQgetvalue(state, 0, 0), "t"))
 		fail("The leader is in recovery, so nothing was changed. In a standby cluster, "
@@ -116,28 +129,27 @@ static void plan(struct run *r, bool new_password)
 		fail("The role %s exists, and create-app has not created it. Nothing was changed; "
 		     "choose another name",
 			r->app.role);
-	if (!r->creates_database && !str_eq(owner, r->app.role))
+	refuse_forged_role(r);
+	if (r->database_exists && !str_eq(owner, r->app.role))
 		fail("The database %s exists, and belongs to the role %s. Nothing was changed; "
 		     "name another one with --database",
 			r->app.database, owner);
 	PQclear(state);
 }
 
-static void create(const struct run *r)
+static void create(const struct run *r, struct login *l, const json_t *leader)
 {
 	AUTO(buf) sql = BUF_INIT(SQL_BYTES);
 	if (r->creates_role) {
-		add_name(&sql, "CREATE ROLE ", r->app.role);
+		app_add_name(&sql, "CREATE ROLE ", r->app.role);
 		buf_adds(&sql, " LOGIN; ");
 		add_mark(r, &sql, MARK_UNSHOWN);
 		execute(r, buf_str(&sql), "create the role");
 	}
-	if (r->creates_database) {
-		buf_reset(&sql);
-		add_name(&sql, "CREATE DATABASE ", r->app.database);
-		add_name(&sql, " OWNER ", r->app.role);
-		execute(r, buf_str(&sql), "create the database");
-	}
+	if (!r->database_exists)
+		app_database_create(r->conn, &r->app);
+	if (r->creates_database)
+		app_database_open(r->conn, l, leader, &r->app);
 }
 
 static void set_password(struct run *r)
@@ -149,7 +161,7 @@ static void set_password(struct run *r)
 	if (verifier == NULL)
 		fail("Could not hash the password: %s", sql_error(r->conn));
 	execute(r, quiet_sql, "turn off the logging of statements");
-	add_name(&sql, "ALTER ROLE ", r->app.role);
+	app_add_name(&sql, "ALTER ROLE ", r->app.role);
 	buf_addf(&sql, " PASSWORD '%s'; ", verifier);
 	add_mark(r, &sql, MARK_UNSHOWN);
 	execute(r, buf_str(&sql), "set the password");
@@ -244,10 +256,10 @@ void cmd_create_app(struct ctl *c, const struct args *a)
 	const json_t *leader = login_await_leader(c, scope, &v);
 	json_auto_t *connection = connect_describe(c, scope);
 	login_read(c, &login);
-	r.conn = login_require(&login, leader, login_database(&login), "pgregentctl", OPTIONS);
+	r.conn = login_require(&login, leader, login_database(&login), "pgregentctl", APP_OPTIONS);
 	json_auto_t *authority = read_authority(&login);
 	plan(&r, args_has(a, "new-password"));
-	create(&r);
+	create(&r, &login, leader);
 	if (r.sets_password)
 		set_password(&r);
 	if (r.sets_password || r.creates_database)

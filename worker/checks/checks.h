@@ -63,6 +63,9 @@ void checks_note_round_trip(const struct check_probe *probe);
 /* pooler.c */
 void checks_of_pooler(struct checks *ck, json_t *result); /* of checks_settings_query */
 
+/* applications.c. open_databases: those of checks_settings_query. */
+void checks_of_applications(struct checks *ck, const json_t *open_databases);
+
 /* fast_failover.c */
 void checks_of_fast_failover(struct checks *ck);
 

@@ -10,6 +10,7 @@
 #include "common/core/clock.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
+#include "common/model/applications.h"
 #include "worker/checks/checks.h"
 #include "worker/server/backup/backup.h"
 
@@ -39,6 +40,15 @@ const char checks_settings_query[] =
 	" AND address NOT IN ('::1', 'localhost') LIMIT 1000) r),"
 	" 'databases', (SELECT pg_catalog.count(*) FROM pg_catalog.pg_database"
 	" WHERE datallowconn AND NOT datistemplate),"
+	" 'open_databases', (WITH apps AS (SELECT objoid FROM pg_catalog.pg_shdescription"
+	" WHERE classoid = 'pg_catalog.pg_authid'::pg_catalog.regclass"
+	" AND description LIKE '" APP_COMMENT "%') SELECT pg_catalog.json_agg(r) FROM"
+	" (SELECT * FROM (SELECT datname AS database, (SELECT pg_catalog.pg_get_userbyid(objoid)"
+	" FROM apps WHERE NOT pg_catalog.pg_has_role(objoid, datdba, 'MEMBER') LIMIT 1) AS other"
+	" FROM pg_catalog.pg_database d WHERE datdba IN (TABLE apps) AND datallowconn"
+	" AND datconnlimit <> 0 AND pg_catalog.has_database_privilege('public', d.oid, 'CONNECT')) "
+	"o"
+	" WHERE other IS NOT NULL ORDER BY 1 LIMIT 100) r),"
 	" 'roles', (SELECT pg_catalog.count(*) FROM pg_catalog.pg_authid WHERE rolcanlogin"
 	" AND rolpassword IS NOT NULL AND NOT rolsuper AND NOT rolreplication))";
 
@@ -184,6 +194,7 @@ void checks_of_postgres(struct checks *ck, json_t *result)
 	check_slot_idle_timeout(ck, settings);
 	checks_of_defaults(ck, settings);
 	checks_of_pooler(ck, result);
+	checks_of_applications(ck, json_object_get(result, "open_databases"));
 	for (size_t i = 0; i < json_array_size(hba); i++) {
 		const json_t *row = json_array_get(hba, i);
 		const char *error = json_path_str(row, "error");
