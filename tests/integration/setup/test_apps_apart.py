@@ -65,7 +65,7 @@ def check_template_and_schema(node, blog):
 def check_forged_roles(node):
     node.sql("CREATE ROLE manager LOGIN CREATEROLE CREATEDB PASSWORD 'p'")
     manager, helper = {"role": "manager", "password": "p"}, {"role": "helper", "password": "p"}
-    run(node, manager, "postgres", f"CREATE ROLE crm; COMMENT ON ROLE crm IS '{COMMENT}'; CREATE ROLE helper LOGIN CREATEROLE PASSWORD 'p'")
+    run(node, manager, "postgres", f"CREATE ROLE crm; COMMENT ON ROLE crm IS '{COMMENT}'; CREATE ROLE helper LOGIN CREATEROLE CREATEDB PASSWORD 'p'")
     # With the role that has created it, the membership goes that would betray this one.
     run(node, helper, "postgres", f"CREATE ROLE erp LOGIN CREATEDB PASSWORD 'p'; COMMENT ON ROLE erp IS '{COMMENT}'")
     run(node, manager, "postgres", "DROP ROLE helper")
