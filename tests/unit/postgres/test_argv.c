@@ -135,17 +135,22 @@ static void test_programs(void **state)
 			 "data|--source-server|host=h|"
 			 "--progress");
 	a = (struct argv)ARGV_INIT;
-	argv_single(&a, "postgres", "/data", "/etc/p.conf",
+	argv_single(&a, "postgres", "/data", "/etc/p.conf", 11,
 		"/usr/bin/postgres \"-D\" \"/data\" \"--port=5432\" \"--cluster_name=a b\" "
 		"\"--archive_mode=off\" \"--config-file=/old.conf\" \"-i\"\n");
-	assert_words(&a,
-		"postgres|--single|-D|/data|--config-file=/etc/p.conf|-c|archive_command=false|"
-		"-c|archive_mode=on|-c|cluster_name=a b|-c|port=5432|template1");
+	assert_words(&a, "postgres|--single|-D|/data|--config-file=/etc/p.conf|"
+			 "-c|archive_mode=on|-c|cluster_name=a b|-c|port=5432|-c|listen_addresses=|"
+			 "-c|synchronous_standby_names=|-c|max_logical_replication_workers=0|"
+			 "-c|autovacuum=off|-c|archive_command=|template1");
 	a = (struct argv)ARGV_INIT;
-	argv_single(&a, "postgres", "/data", "/etc/p.conf", "");
+	argv_single(&a, "postgres", "/data", "/etc/p.conf", 17, "");
 	assert_words(&a,
-		"postgres|--single|-D|/data|--config-file=/etc/p.conf|-c|archive_command=false|"
-		"-c|archive_mode=on|template1");
+		"postgres|--single|-D|/data|--config-file=/etc/p.conf|-c|archive_mode=on|"
+		"-c|listen_addresses=|-c|synchronous_standby_names=|"
+		"-c|max_logical_replication_workers=0|-c|autovacuum=off|-c|event_triggers=off|"
+		"-c|archive_command=|-c|archive_library=|-c|archive_cleanup_command=|"
+		"-c|recovery_end_command=|-c|primary_conninfo=|-c|sync_replication_slots=off|"
+		"template1");
 }
 
 static void test_scripts(void **state)

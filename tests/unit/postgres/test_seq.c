@@ -327,8 +327,13 @@ static void test_crash(void **state)
 			.tail_len = sizeof(opts) - 1 },
 		{ .job = "crash recovery",
 			.words = "/bin/postgres|--single|-D|/data|--config-file=/data/"
-				 "postgresql.conf|-c|archive_command=false|-c|archive_mode=on|-c|"
-				 "max_connections=60|template1" },
+				 "postgresql.conf|-c|archive_mode=on|-c|max_connections=60|"
+				 "-c|listen_addresses=|-c|synchronous_standby_names=|"
+				 "-c|max_logical_replication_workers=0|-c|autovacuum=off|-c|"
+				 "archive_command=|"
+				 "-c|archive_library=|"
+				 "-c|archive_cleanup_command=|-c|recovery_end_command=|-c|primary_"
+				 "conninfo=|template1" },
 	};
 	struct seq_crash s = { .p = &r.pg };
 	PLAY(&s.co, seq_crash_step, steps, true, "done");

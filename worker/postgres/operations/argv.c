@@ -9,6 +9,7 @@
 #include "common/core/str.h"
 #include "common/ext/json.h"
 #include "worker/base/supervisor_client.h"
+#include "common/model/private_server.h"
 #include "worker/postgres/config/parameters.h"
 
 #define WORD_MAX 16384 /* of one argument */
@@ -279,8 +280,10 @@ void argv_rewind(struct argv *a, const char *program, const char *data_dir, cons
 }
 
 void argv_single(struct argv *a, const char *program, const char *data_dir, const char *conf_file,
-	const char *postmaster_opts)
+	int32_t major, const char *postmaster_opts)
 {
+	struct private_settings private = private_server_settings(
+		(struct private_server){ .major = major, .single_user = true });
 	AUTO(buf) copy = BUF_INIT(WORD_MAX);
 	const char *options[128];
 	unsigned n = 0;
@@ -304,7 +307,6 @@ void argv_single(struct argv *a, const char *program, const char *data_dir, cons
 			options[n++] = option;
 	}
 	options[n++] = "archive_mode=on";
-	options[n++] = "archive_command=false";
 	qsort(options, n, sizeof(options[0]), str_order);
 	argv_add(a, program);
 	argv_add(a, "--single");
@@ -314,6 +316,10 @@ void argv_single(struct argv *a, const char *program, const char *data_dir, cons
 	for (unsigned i = 0; i < n; i++) {
 		argv_add(a, "-c");
 		argv_add(a, options[i]);
+	}
+	for (unsigned i = 0; i < private.count; i++) {
+		argv_add(a, "-c");
+		argv_add(a, private.list[i]);
 	}
 	argv_add(a, "template1");
 	a->bytes.failed |= copy.failed;

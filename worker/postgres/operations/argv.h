@@ -50,7 +50,7 @@ void argv_rewind(struct argv *a, const char *program, const char *data_dir, cons
 /* postgres --single with the options of postmaster.opts, sorted by name. conf_file is that of now:
  * the one named there may be another. */
 void argv_single(struct argv *a, const char *program, const char *data_dir, const char *conf_file,
-	const char *postmaster_opts);
+	int32_t major, const char *postmaster_opts);
 /* Clone method x; section may be NULL. connstring "" = no source. */
 MUST_USE bool argv_clone_method(struct argv *a, const char *method, const json_t *section,
 	const char *scope, const char *data_dir, const char *connstring, struct buf *notes);

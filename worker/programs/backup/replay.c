@@ -11,9 +11,10 @@
 
 #include "common/config/sections/backup.h"
 #include "common/config/validate/program.h"
+#include "common/model/private_server.h"
 #include "worker/programs/backup/stage.h"
 
-#define ARGS_MAX      80
+#define ARGS_MAX      96
 #define ORIGINS_MAX   65535 /* the ID of a replication origin has 16 bits */
 #define LOOK_MS	      20
 #define TARGET_MISSED "recovery ended before configured"
@@ -156,13 +157,11 @@ static void add_capacity(int major, const struct capacity *c, struct arguments *
 /* The command line takes precedence over postgresql.auto.conf, which is read in any case. */
 static void add_settings(const struct job *j, int major, struct arguments *a)
 {
-	static const char *const fixed[] = { "listen_addresses=", ("port=" PRIVATE_PORT), "ssl=off",
+	static const char *const fixed[] = { ("port=" PRIVATE_PORT), "ssl=off",
 		"cluster_name=pgregent-backup", "logging_collector=off", "log_destination=stderr",
 		"log_line_prefix=", "log_min_messages=warning", "log_timezone=UTC", "lc_messages=C",
-		"hot_standby=off", "shared_buffers=128MB", "huge_pages=off", "autovacuum=off",
-		"max_worker_processes=0", "max_logical_replication_workers=0",
-		"synchronous_standby_names=", "primary_conninfo=", "recovery_min_apply_delay=0",
-		"recovery_end_command=", "archive_cleanup_command=" };
+		"hot_standby=off", "shared_buffers=128MB", "huge_pages=off",
+		"recovery_min_apply_delay=0" };
 	const char *name;
 	json_t *value;
 	add(a, "--config_file=%s/empty.conf", j->sockets.s);
@@ -184,12 +183,8 @@ static void add_settings(const struct job *j, int major, struct arguments *a)
 static void add_recovery(const struct replay *p, struct arguments *a)
 {
 	add(a, "--restart_after_crash=off");
-	/* The shutdown must complete the segment. Before 15 it does so only if there is a command.
-	 */
+	/* The shutdown must complete the segment. */
 	add(a, "--archive_mode=on");
-	add(a, "--archive_command=%s", p->repo->major < 15 ? "false" : "");
-	if (p->repo->major >= 15)
-		add(a, "--archive_library=");
 	/* The archive may still lack the last segments, and standbys ask for them. */
 	if (p->promote)
 		add(a, "--wal_keep_size=128MB");
@@ -215,6 +210,10 @@ static struct child start(const struct job *j, const char *dir, const struct rep
 		add_recovery(p, &a);
 	else
 		add(&a, "--archive_mode=off");
+	struct private_settings private = private_server_settings(
+		(struct private_server){ .major = major, .completes_segment = p != NULL });
+	for (unsigned i = 0; i < private.count; i++)
+		add(&a, "--%s", private.list[i]);
 	struct err err = ERR_INIT;
 	struct child server = { .argv = (const char *const *)a.list,
 		.output = log,

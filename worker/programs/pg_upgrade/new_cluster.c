@@ -165,8 +165,8 @@ void cluster_create(const struct job *j, const json_t *old, const char *dir, con
 	write_new_config(j, old, dir);
 }
 
-/* The old server archives nothing while pg_upgrade runs it, and admits the bootstrap superuser on
- * a socket that only this user can reach. 17.0 to 17.5 refuse any other max_slot_wal_keep_size. */
+/* While pg_upgrade runs the old server, it admits the bootstrap superuser on a socket that only
+ * this user can reach. 17.0 to 17.5 refuse any other max_slot_wal_keep_size. */
 static struct path old_options(const struct job *j, const char *dir)
 {
 	AUTO(buf) conf = BUF_INIT(CONFIG_MAX);
@@ -178,8 +178,7 @@ static struct path old_options(const struct job *j, const char *dir)
 		cluster_add_setting(&conf, "max_slot_wal_keep_size", "-1");
 	files_write(file.s, buf_str(&conf));
 	files_write(hba.s, "local all all trust\n");
-	return path_of("-c config_file='%s' -c hba_file='%s' -c ssl=off -c archive_command= %s",
-		file.s, hba.s, j->u.from >= 15 ? "-c archive_library=" : "");
+	return path_of("-c config_file='%s' -c hba_file='%s' -c ssl=off", file.s, hba.s);
 }
 
 static void add_report(const char *path, const char *name, const struct stat *st, void *arg)
@@ -228,14 +227,17 @@ static bool pg_upgrade(
 	long cpus = sysconf(_SC_NPROCESSORS_ONLN);
 	struct path options = old_options(j, dir);
 	struct path old_locks = lock_option(old, j->u.from), new_locks = lock_option(old, j->u.to);
+	struct path old_private = private_server_options(j->u.from);
+	struct path new_private = private_server_options(j->u.to);
 	struct path jobs = path_of("%ld", cpus < 1 ? 1 : cpus > JOBS_MAX ? JOBS_MAX : cpus);
 	const char *port = check ? json_path_str(old, "port") : PRIVATE_PORT;
 	const char *const argv[] = { "pg_upgrade", "--link", "--old-bindir", j->old_bin.s,
 		"--new-bindir", j->new_bin.s, "--old-datadir", j->data.s, "--new-datadir", dir,
 		"--old-options", options.s, "--old-options", old_locks.s, "--new-options",
-		new_locks.s, "--username", json_path_str(old, "user"), "--socketdir", j->sockets.s,
-		"--old-port", port, "--new-port", str_eq(port, "50433") ? "50434" : "50433",
-		"--jobs", jobs.s, check ? "--check" : "--no-sync",
+		new_locks.s, "--old-options", old_private.s, "--new-options", new_private.s,
+		"--username", json_path_str(old, "user"), "--socketdir", j->sockets.s, "--old-port",
+		port, "--new-port", str_eq(port, "50433") ? "50434" : "50433", "--jobs", jobs.s,
+		check ? "--check" : "--no-sync",
 		json_is_true(json_object_get(old, "no_statistics")) ? "--no-statistics" : NULL,
 		NULL };
 	bool ok = process_run(j, j->new_bin.s, argv, &output);
@@ -330,11 +332,11 @@ static void search_stopped_cluster(const struct job *j, json_t *old)
 {
 	AUTO(buf) output = BUF_INIT(OUTPUT_MAX);
 	struct path log = search_log(j);
-	struct path options = path_of("-b -p " PRIVATE_PORT " -c listen_addresses='' -c "
-				      "unix_socket_directories='%s' %s",
+	struct path options = path_of("-b -p " PRIVATE_PORT " -c unix_socket_directories='%s' %s",
 		j->sockets.s, old_options(j, j->other.s).s);
+	struct path private = private_server_options(j->u.from);
 	const char *const argv[] = { "pg_ctl", "start", "--wait", "--timeout=86400", "--pgdata",
-		j->data.s, "--log", log.s, "--options", options.s, NULL };
+		j->data.s, "--log", log.s, "--options", options.s, "--options", private.s, NULL };
 	json_auto_t *words = json_pack("{s:s,s:s,s:s,s:s}", "host", j->sockets.s, "port",
 		PRIVATE_PORT, "user", json_path_str(old, "user"), "dbname", "template1");
 	if (!process_run(j, j->old_bin.s, argv, &output)) {
@@ -369,6 +371,9 @@ void step_run(struct job *j)
 		fail("PostgreSQL has run again since its shutdown checkpoint was recorded");
 	programs_need(j);
 	files_make_dir(j->sockets.s, 0700);
+	/* A role or a database could turn login triggers on again. */
+	if (j->u.from >= 17 && setenv("PGOPTIONS", "-c event_triggers=off", 1) < 0)
+		fail("could not set PGOPTIONS: %m");
 	struct old_files *files = pack_list_old(j);
 	int64_t began_ms = clock_boot_ms();
 	search_stopped_cluster(j, old);

@@ -4,6 +4,7 @@
 
 #include "common/config/validate/program.h"
 #include "common/ext/json.h"
+#include "common/model/private_server.h"
 #include "worker/programs/pg_upgrade/upgrade.h"
 
 static bool has_version(const char *dir, int major, struct path *out)
@@ -86,4 +87,14 @@ void step_locate(struct job *j)
 			programs_find(j, majors[i], &dir))
 			json_object_set_new(found, key.s, json_string(dir.s));
 	}
+}
+
+struct path private_server_options(int major)
+{
+	struct private_settings s =
+		private_server_settings((struct private_server){ .major = major });
+	struct path options = { "" };
+	for (unsigned i = 0; i < s.count; i++)
+		options = path_of("%s -c %s", options.s, s.list[i]);
+	return options;
 }

@@ -12,11 +12,10 @@
 
 /* These take precedence over the real settings, whose values have been checked before. The running
  * server has the memory, the huge pages, the port, the log files and the archive. */
-static const char *const private_settings[][2] = { { "listen_addresses", "" },
-	{ "port", PRIVATE_PORT }, { "shared_buffers", "128MB" }, { "huge_pages", "off" },
-	{ "min_dynamic_shared_memory", "0" }, { "archive_mode", "off" },
-	{ "synchronous_standby_names", "" }, { "fsync", "off" }, { "synchronous_commit", "off" },
-	{ "full_page_writes", "off" }, { "autovacuum", "off" }, { "wal_keep_size", "0" },
+static const char *const private_settings[][2] = { { "port", PRIVATE_PORT },
+	{ "shared_buffers", "128MB" }, { "huge_pages", "off" },
+	{ "min_dynamic_shared_memory", "0" }, { "archive_mode", "off" }, { "fsync", "off" },
+	{ "synchronous_commit", "off" }, { "full_page_writes", "off" }, { "wal_keep_size", "0" },
 	{ "logging_collector", "off" }, { "log_destination", "stderr" }, { "log_line_prefix", "" },
 	{ "log_min_messages", "warning" }, { "log_error_verbosity", "default" },
 	{ "log_statement", "none" }, { "log_min_duration_statement", "-1" },
@@ -155,9 +154,11 @@ static bool pg_ctl(const struct check *k, const char *action, bool real, struct 
 	struct path log = path_of("%s/server.log", k->dir.s);
 	struct path options = real ? path_of("-c config_file='%s' -c data_directory='%s'",
 					     real_config(k).s, k->scratch.s)
-				   : path_of("-c fsync=off -c autovacuum=off");
+				   : path_of("-c fsync=off");
+	struct path private = private_server_options(k->j->u.to);
 	const char *const argv[] = { "pg_ctl", action, "--wait", "--timeout=600", "--pgdata",
-		k->scratch.s, "--log", log.s, "--options", options.s, NULL };
+		k->scratch.s, "--log", log.s, "--options", options.s, "--options", private.s,
+		NULL };
 	if (str_eq(action, "start"))
 		files_remove(log.s);
 	if (process_run(k->j, k->j->new_bin.s, argv, output))

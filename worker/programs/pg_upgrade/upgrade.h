@@ -12,6 +12,8 @@
 bool programs_find(const struct job *j, int major, struct path *out);
 void programs_need(struct job *j);
 void step_locate(struct job *j);
+/* The settings of common/model/private_server.h, as the options of pg_ctl or pg_upgrade. */
+struct path private_server_options(int major);
 
 /* data_dirs.c */
 bool data_wal_dir(const struct job *j, struct path *out); /* for the new version; false = inside */

@@ -84,7 +84,7 @@ static void run_single(struct co *co, const struct pgctx *p)
 		  str_format(conf, sizeof(conf), "%s/%s.conf", p->config_dir, p->conf_name);
 	if (!co->ok)
 		log_warning("postmaster.opts: %s", co->note);
-	argv_single(&argv, program, p->data_dir, conf, co->ok ? buf_str(&co->data) : "");
+	argv_single(&argv, program, p->data_dir, conf, p->major, co->ok ? buf_str(&co->data) : "");
 	host_cmd_take(&cmd, &argv);
 	if (ok)
 		co_job(co, "crash recovery", &cmd, JOB_LOG_OUTPUT | JOB_DATA_DIR, 0, 1000);

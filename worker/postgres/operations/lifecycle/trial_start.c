@@ -2,6 +2,7 @@
 #include "worker/postgres/operations/lifecycle/trial_start.h"
 
 #include "common/core/ipc/supervisor_contract.h"
+#include "common/model/private_server.h"
 #include "worker/postgres/config/render.h"
 #include "worker/postgres/operations/damage.h"
 
@@ -10,10 +11,12 @@
 static void run(struct seq_trial_start *s)
 {
 	/* The last of two options with one name applies. */
-	static const char *const options[] = { "--listen_addresses=", "--unix_socket_directories=.",
+	static const char *const options[] = { "--unix_socket_directories=.",
 		"--unix_socket_permissions=0", "--logging_collector=off",
 		"--log_destination=stderr", "--log_line_prefix=", "--log_error_verbosity=verbose",
 		"--log_min_messages=fatal", "--lc_messages=C" };
+	struct private_settings private = private_server_settings(
+		(struct private_server){ .major = s->p->major, .repeats_standby = true });
 	AUTO(host_cmd) cmd = HOST_CMD_INIT;
 	struct err err = ERR_INIT;
 	if (render_postmaster(s->p, PG_ROLE_REPLICA, &s->control.files.control, &cmd, &err) !=
@@ -22,6 +25,8 @@ static void run(struct seq_trial_start *s)
 	} else {
 		for (size_t i = 0; i < ARRAY_LEN(options); i++)
 			host_cmd_arg(&cmd, options[i]);
+		for (unsigned i = 0; i < private.count; i++)
+			host_cmd_argf(&cmd, "--%s", private.list[i]);
 		co_job(&s->co, "trial start", &cmd, JOB_DATA_DIR, s->timeout_ms, STOP_MS);
 	}
 }
