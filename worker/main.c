@@ -11,6 +11,7 @@
 #include <sys/signalfd.h>
 #include <unistd.h>
 
+#include "common/config/access/rules_trial.h"
 #include "common/config/load/env.h"
 #include "common/core/log.h"
 #include "common/core/signals.h"
@@ -271,6 +272,8 @@ int main(int argc, char **argv)
 		return (int)oneshot_deliver();
 	if (argc == 2 && str_eq(argv[1], CHECK_START_OPTION))
 		return oneshot_check_start();
+	if (argc == 2 + RULES_TRIAL_ARGS && str_eq(argv[1], RULES_TRIAL_OPTION))
+		return rules_trial_main(argv + 2);
 	if (options_parse(&options, argc, argv, &err) != ERR_OK) {
 		fprintf(stderr, "%.*s\npgregent: error: %s; see pgregent --help\n",
 			(int)(strstr(options_usage, "\n\n") - options_usage), options_usage,

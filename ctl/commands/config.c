@@ -6,14 +6,18 @@
 #include <unistd.h>
 
 #include "common/config/access/hba_change.h"
+#include "common/config/access/rules_trial.h"
+#include "common/config/load/dynamic.h"
 #include "common/config/params.h"
 #include "common/config/validate/change.h"
 #include "common/config/validate/deletion.h"
+#include "common/config/validate/program.h"
 #include "common/config/validate/validate.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
 #include "common/ext/yaml.h"
 #include "common/status/intent.h"
+#include "ctl/commands/config_overrides.h"
 #include "ctl/ctl.h"
 #include "ctl/explain/gather.h"
 #include "ctl/explain/text.h"
@@ -340,6 +344,32 @@ static void warn(const json_t *before, const json_t *after)
 	warn_of_invalid_slots(before, after);
 }
 
+/* An agent tries the rules of a request itself. With a configuration file the change goes straight to
+ * the DCS, so they are tried here, if this machine has the data of a member. */
+static void try_rules(const struct ctl *c, const json_t *before, const json_t *after)
+{
+	char program[LIMIT_PATH];
+	struct err err = ERR_INIT;
+	AUTO(buf) text = BUF_INIT(2 * LIMIT_DYNAMIC);
+	json_auto_t *pg = dynamic_postgresql(before, c->tree);
+	const char *name = json_path_text(pg, "bin_name.postgres"), *tmp = getenv("TMPDIR");
+	struct rules_trial trial = { .program = program,
+		.data_dir = json_path_text(pg, "data_dir"),
+		.config_dir = json_path_text(pg, "config_dir"),
+		.scratch = tmp != NULL ? tmp : "/tmp" };
+	if (trial.data_dir == NULL || geteuid() == 0 ||
+		!program_find(json_path_text(pg, "bin_dir"), name != NULL ? name : "postgres", program, sizeof(program)))
+		return;
+	if (trial.config_dir == NULL)
+		trial.config_dir = trial.data_dir;
+	for (unsigned list = 0; list < HBA_CHANGE_LISTS; list++) {
+		const char *key = hba_change_text(before, after, list, &text);
+		trial.key = key != NULL && str_starts(key, "pg_hba") ? "pg_hba" : "pg_ident";
+		if (key != NULL && rules_trial_run(&trial, buf_str(&text), &err) == ERR_INVAL)
+			fail("Config modification refused: " HBA_CHANGE_REFUSED, key, err.text);
+	}
+}
+
 /* The agent of this node may be of a release that checks nothing, so the check is made here too. */
 static void check_rules(struct ctl *c, const struct view *v, const json_t *after, struct buf *out)
 {
@@ -350,6 +380,8 @@ static void check_rules(struct ctl *c, const struct view *v, const json_t *after
 	json_t *m;
 	if (!hba_change_touches(v->config, after))
 		return;
+	if (c->store)
+		try_rules(c, v->config, after);
 	json_auto_t *tree = c->store ? json_incref(c->tree) : agent_configuration(c);
 	hba_change_warn(tree, v->config, after, json_object_get(v->doc, "members"), out);
 	/* The members are asked only if their release matters. */
@@ -401,12 +433,14 @@ void cmd_edit_config(struct ctl *c, const struct args *a)
 		if (!quiet)
 			printf("Not changed\n");
 	} else {
-		AUTO(buf) lockouts = BUF_INIT(LIMIT_CONFIG_FILE);
-		check_rules(c, &v, config, &lockouts);
+		AUTO(buf) effects = BUF_INIT(LIMIT_CONFIG_FILE);
+		json_auto_t *patch = difference(v.config, config);
+		check_rules(c, &v, config, &effects);
+		overrides_warn(c, v.scope, patch, &effects);
 		if (!quiet)
 			show_diff(buf_str(&before), buf_str(&after));
 		warn(v.config, config);
-		print_warnings(&lockouts);
+		print_warnings(&effects);
 		operations_ask(&v, command_of_config(v.config, config), NULL);
 		if (from_stdin && !force)
 			printf("Use --force option to apply changes\n");

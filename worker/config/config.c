@@ -199,6 +199,8 @@ static json_t *usable_section(json_t *pg)
 static void tell_overridden(struct config *cf)
 {
 	AUTO(buf) lines = BUF_INIT(16384);
+	json_decref(cf->overrides);
+	cf->overrides = config_overrides(&cf->local);
 	findings_overridden(cf->dynamic, cf->local.tree, &lines);
 	findings_tell(&cf->told.overridden, &lines, LOG_INFO, "dynamic configuration: ");
 }

@@ -23,6 +23,7 @@ struct config {
 
 	struct local_config local;
 	json_t *pg_section;	   /* effective postgresql section; borrowed by server.pg */
+	json_t *overrides;	   /* of config_overrides(); owned */
 	json_t *container_standby; /* standby_cluster without Spilo's commands; owned */
 	json_t *dynamic; /* raw dynamic document in force; owned, never NULL once started */
 	bool dynamic_from_store;
@@ -68,6 +69,9 @@ void config_load_cache(struct config *cf);   /* once, when there are files */
 void config_take_restored(struct config *cf, const char *text, size_t len);
 void config_pg_changed(struct config *cf); /* its role or state */
 void config_send_api(struct config *cf);   /* its settings */
+
+/* overrides.c: the keys below postgresql that c overrides, as a list for each source. */
+json_t *config_overrides(const struct local_config *c);
 
 /* All that keeps an agent with this configuration from starting; local_fit came before. */
 MUST_USE enum err_code config_refused(const struct local_config *c, struct err *err);

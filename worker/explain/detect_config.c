@@ -111,6 +111,15 @@ static void detect_fallback(struct explain *ex)
 			&ex->conditions, CONDITION_GUARANTEE_WEAKENED, .reason = buf_str(&text));
 }
 
+static void detect_refused_rules(struct explain *ex)
+{
+	const struct rules_state *rules = ex->server->pg.rules;
+	enum rules_file file = rules[RULES_HBA].refused[0] != '\0' ? RULES_HBA : RULES_IDENT;
+	if (rules[file].refused[0] != '\0')
+		condition_holds(&ex->conditions, CONDITION_HBA_NOT_APPLIED,
+			.setting = file == RULES_HBA ? "pg_hba" : "pg_ident", .reason = rules[file].refused);
+}
+
 void detect_config(struct explain *ex)
 {
 	const struct config *cf = ex->config;
@@ -119,6 +128,7 @@ void detect_config(struct explain *ex)
 	detect_update(ex);
 	detect_suspended_deletion(ex);
 	detect_fallback(ex);
+	detect_refused_rules(ex);
 	if (refused != NULL)
 		condition_holds(&ex->conditions, CONDITION_SETTING_REJECTED,
 			.setting = json_object_iter_key(refused),

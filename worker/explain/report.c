@@ -246,10 +246,20 @@ static json_t *report_without_slots(const struct explain *ex)
 	return out;
 }
 
+static json_t *overrides_of(const struct explain *ex)
+{
+	json_t *out = json_copy(ex->config->overrides);
+	json_t *altered = json_object_get(ex->vitals.sample, "altered");
+	if (json_is_array(altered))
+		json_object_set(out, "ALTER SYSTEM (postgresql.auto.conf)", altered);
+	return out;
+}
+
 static json_t *member_report(const struct explain *ex)
 {
 	json_t *out = report_without_slots(ex);
 	json_object_set_new(out, "slots", slots_of(&ex->server->probe.facts));
+	json_object_set_new(out, "overrides", overrides_of(ex));
 	return out;
 }
 

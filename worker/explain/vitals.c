@@ -60,6 +60,8 @@ static const char query[] =
 	" THEN last_failed_wal END) FROM pg_catalog.pg_stat_archiver),"
 	"'hba', (SELECT pg_catalog.json_build_object('line', line_number, 'error', error)"
 	" FROM pg_catalog.pg_hba_file_rules WHERE type IS NULL LIMIT 1),"
+	"'altered', (SELECT pg_catalog.json_agg(DISTINCT 'parameters.' || name) FROM files"
+	" WHERE sourcefile LIKE '%/postgresql.auto.conf' AND name IS NOT NULL),"
 	"'setting', (SELECT pg_catalog.json_build_object('error', error, 'place',"
 	" pg_catalog.concat(f.name, (SELECT ' = ' || pg_catalog.quote_literal(f.setting)"
 	" FROM pg_catalog.pg_settings s WHERE s.vartype <> 'string'"

@@ -33,6 +33,13 @@ struct long_job {
 	struct pg_target source; /* of a base backup */
 };
 
+enum rules_file { RULES_HBA, RULES_IDENT, RULES_FILES };
+
+struct rules_state {
+	uint64_t hash;	   /* of the file that this worker wrote last; 0 = none */
+	char refused[400]; /* why PostgreSQL does not accept the configured rules; "" = it does */
+};
+
 struct conninfo;
 
 /* on_role_change is called when the role changes: nothing is left for the end of the start. */
@@ -116,8 +123,10 @@ struct pgctx {
 	bool tried; /* the answer is about the settings of now */
 	unsigned trial_count;
 	uint64_t notes_hash; /* of what render_all had to say about the settings last */
+	/* rules_files.c */
+	struct rules_state rules[RULES_FILES];
+	unsigned rules_trial_count;
 	/* callbacks */
-	uint64_t hba_hash; /* of the pg_hba.conf that this worker wrote last; 0 = none */
 	bool rendering;	   /* a sequence writes the configuration files: one at a time */
 	bool callbacks_called, bootstrapping;
 	bool on_stop_called; /* callbacks.c: it was the last callback, on_reload aside */

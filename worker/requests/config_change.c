@@ -9,18 +9,28 @@
 #include "common/config/validate/change.h"
 #include "common/config/validate/validate.h"
 #include "common/core/ipc/api_contract.h"
+#include "common/core/str.h"
 #include "common/ext/json.h"
 #include "common/ext/stop_keys.h"
 #include "worker/postgres/config/parameters.h"
+#include "worker/postgres/config/render.h"
+#include "worker/postgres/config/rules_files.h"
 #include "worker/requests/parts.h"
 
 struct config_write {
+	struct co co; /* tries the changed lists of rules */
 	struct requests *rq;
 	uint64_t id;
 	bool put, reread;
 	bool warnings; /* the API process can take them with the answer */
 	json_t *body;
 	char *text; /* as it is written */
+	bool tried;
+	json_t *stored, *next; /* during the trial */
+	unsigned list;
+	const char *key;
+	struct buf rules;
+	struct seq_rules_trial trial;
 };
 
 static void change(struct config_write *c, const struct cluster *now);
@@ -141,6 +151,58 @@ static enum err_code check_values(
 		       : hba_change_check(c->rq->g->tree, stored, next, buf_str(&old), err);
 }
 
+/* A task may be replacing the data directory. Each member tries the rules again before it uses them. */
+static bool can_try_rules(const struct config_write *c)
+{
+	const struct server *srv = c->rq->server;
+	return srv->task == TASK_NONE && srv->pg.major != 0;
+}
+
+static void try_rules_step(struct co *co)
+{
+	struct config_write *c = (struct config_write *)co;
+	CO_BEGIN(co);
+	for (c->list = 0; c->list < HBA_CHANGE_LISTS && can_try_rules(c); c->list++) {
+		c->key = hba_change_text(c->stored, c->next, c->list, &c->rules);
+		if (c->key == NULL)
+			continue;
+		c->trial = (struct seq_rules_trial){ .p = &c->rq->server->pg,
+			.file = str_starts(c->key, "pg_hba") ? RULES_HBA : RULES_IDENT,
+			.text = &c->rules };
+		co_call(co, &c->trial.co, seq_rules_trial_step);
+		CO_WAIT(co);
+		if (!co->ok)
+			CO_RETURN(co, false, HBA_CHANGE_REFUSED, c->key, co->note);
+	}
+	CO_END(co);
+}
+
+static void on_rules_tried(struct co *co, void *arg)
+{
+	struct config_write *c = arg;
+	json_decref(c->stored);
+	json_decref(c->next);
+	buf_done(&c->rules);
+	if (co->result_ok)
+		change(c, c->rq->store->c);
+	else
+		done(c, 400, API_PAGE, co->result_text);
+}
+
+/* Returns whether the change has to wait. A list is replaced whole, so one trial is enough, also if
+ * the change is made again from a newer view. */
+static bool try_rules(struct config_write *c, json_t *stored, json_t *next)
+{
+	if (c->tried || !hba_change_touches(stored, next))
+		return false;
+	c->tried = true;
+	c->stored = json_incref(stored);
+	c->next = json_incref(next);
+	c->rules = (struct buf)BUF_INIT(RENDER_TEXT_MAX);
+	co_start(&c->co, &c->rq->server->host, try_rules_step, on_rules_tried, c);
+	return true;
+}
+
 static void change(struct config_write *c, const struct cluster *now)
 {
 	struct err err;
@@ -186,6 +248,8 @@ static void change(struct config_write *c, const struct cluster *now)
 		done(c, 400, API_PAGE, err.text);
 		return;
 	}
+	if (try_rules(c, stored, next))
+		return;
 	if (change_check_members(stored, next, now, &err) != ERR_OK) {
 		if (!ask_store(c))
 			done(c, 412, API_PAGE, err.text);

@@ -119,6 +119,20 @@ bool hba_change_touches(const json_t *before, const json_t *after)
 	return touches;
 }
 
+const char *hba_change_text(const json_t *before, const json_t *after, unsigned list, struct buf *out)
+{
+	const char *key = list < HBA_LISTS ? hba_lists[list] : hba_ident_lists[list - HBA_LISTS];
+	json_auto_t *lines = hba_lines(list_of(after, key));
+	if (lines == NULL || !differs(before, after, key))
+		return NULL;
+	buf_reset(out);
+	for (size_t i = 0; i < json_array_size(lines); i++)
+		buf_addf(out, "%s\n", line_at(lines, i));
+	/* PostgreSQL refuses a file without a rule, but the agents may add theirs. */
+	buf_adds(out, list < HBA_LISTS ? "\nlocal all all reject\n" : "");
+	return key;
+}
+
 static enum err_code check_list(const json_t *tree, const json_t *before, const json_t *after,
 	const char *key, const char *old_members, struct err *err)
 {

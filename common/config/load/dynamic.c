@@ -318,6 +318,11 @@ static void set_parameter(json_t *map, const char *name, json_t *v)
 	json_object_set(map, name, v);
 }
 
+bool dynamic_is_local_only(const char *key)
+{
+	return str_among_nocase(key, local_only);
+}
+
 json_t *dynamic_postgresql(const json_t *doc, const json_t *local)
 {
 	json_t *out = json_object();
@@ -329,7 +334,7 @@ json_t *dynamic_postgresql(const json_t *doc, const json_t *local)
 		return NULL;
 	json_object_foreach((json_t *)dyn, key, v)
 	{
-		if (!str_among_nocase(key, local_only))
+		if (!dynamic_is_local_only(key))
 			json_object_set_new(out, key, json_deep_copy(v));
 	}
 	json_t *params = json_object();

@@ -18,6 +18,8 @@ MUST_USE enum err_code dynamic_settings(const json_t *doc, const json_t *local, 
 json_t *dynamic_postgresql(const json_t *doc, const json_t *local);
 /* A setting of PostgreSQL that all members share: the dynamic configuration alone has it. */
 bool dynamic_is_shared(const char *name);
+/* A key below postgresql that only a member's own configuration can set. */
+bool dynamic_is_local_only(const char *key);
 bool dynamic_is_standby_cluster(const json_t *doc);
 int64_t dynamic_site_promotion(const json_t *doc); /* 0 if it is absent or invalid */
 /* Warnings about contradicting tags with Patroni's words. */

@@ -172,7 +172,7 @@ def test_logins_that_would_fail_after_a_failover(cluster):
     finally:
         n0.sql("GRANT EXECUTE ON FUNCTION pg_read_binary_file(text) TO rewind_user")
     with edited(n1, "  basebackup:\n", "  pg_hba: %s\n  basebackup:\n" % json.dumps(HBA + ["host all all 127.0.0.1/32 nonsense"])):
-        finds(cluster, ("hba_error", "n1", "nonsense"))
+        finds(cluster, ("hba_not_applied", "n1", "nonsense"))
     healthy(cluster)
 
 

@@ -90,12 +90,12 @@ def check_configuration_of_another_program(c, m):
 def check_warnings(c, m):
     first = c.store.json("config")
     assert warnings_of(m, "PATCH", {"maximum_lag_on_failover": 5, "postgresql": {"parameters": {"work_mem": "8MB", "wal_level": None}}}) == []
-    wrong = {"parameters": {"work_mem": "8mb", "max_wal_senders": 1, "a\r\nb": "\u00e9"}, "pg_hba_replica": ["host all all 10.0.0.0 md5"]}
+    wrong = {"parameters": {"work_mem": "8mb", "max_wal_senders": 1, "a\r\nb": "\u00e9"}}
     got = warnings_of(m, "PATCH", {"ttl": "30s", "postgresql": wrong})
     for text in ("ttl 30s: a whole number without a unit is allowed; it has no effect", "work_mem 8mb has no effect",
-                 "max_wal_senders=1 failed validation", "needs a mask", "a\\x0d\\nb ??"):
+                 "max_wal_senders=1 failed validation", "a\\x0d\\nb ??"):
         assert any(text in line for line in got), (text, got)
-    assert len(warnings_of(m, "PUT", dict(first, postgresql={"pg_hba_replica": ["wrong"] * 50}))) == 8
+    assert len(warnings_of(m, "PUT", dict(first, postgresql={"parameters": {"wrong%d" % i: 1 for i in range(50)}}))) == 8
     assert warnings_of(m, "PUT", first) == []
     wait_until(lambda: json.loads(m.status("/config")[1]) == first, 30, "GET /config shows it")
     _, _, err = on_node(m, "edit-config", "-s", "postgresql.pg_hba=[host all all 10.0.0.0 md5]", "-s", "ttl=030", text="n\n")

@@ -20,7 +20,8 @@ FUTURE = "2099-01-01T03:00:00+00:00"
 
 def mistakes_in_the_configuration(c, op):
     n0, n1 = c.members
-    set_config(c, postgresql={"pg_hba": HBA + [NEVER_MATCHES, "host all all 10.0.0.0/8 scram-sha256"]})
+    with open(n0.dir + "/data/pg_hba.conf", "a") as f:
+        f.write(NEVER_MATCHES + "\nhost all all 10.0.0.0/8 scram-sha256\n")
     op.finds("hba_invalid", n0, r'line \d+: invalid authentication method "scram-sha256"', "Do not restart")
     started = n0.sql("SELECT pg_postmaster_start_time()")
     assert "PostgreSQL would not start" in op.run("restart", "it", "n0", "--force").stdout.decode()

@@ -6,7 +6,6 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "common/core/hash.h"
 #include "common/core/invariant.h"
 #include "common/core/log.h"
 #include "common/core/ipc/files_msgs.h"
@@ -106,22 +105,6 @@ static enum err_code render_files(struct seq_render *s, const struct co *co, str
 		from_file ? &co->data : NULL, s->for_start ? s->control : NULL, &s->texts, err);
 }
 
-static uint64_t hash_of(const struct buf *text)
-{
-	return hash_add_bytes(1, text->data, text->len);
-}
-
-/* After FILES_READ of pg_hba.conf. A file that is too long to read whole is not compared. */
-static bool take_edited_hba(struct seq_render *s, const struct co *co)
-{
-	if (!co->ok || co->data.len >= CONF_READ_MAX || hash_of(&co->data) == s->p->hba_hash ||
-		hash_of(&co->data) == hash_of(&s->texts.hba))
-		return false;
-	s->edited = (struct buf)BUF_INIT(2 * CONF_READ_MAX);
-	buf_add(&s->edited, co->data.data, co->data.len);
-	return true;
-}
-
 #define RENDER_FAIL(s, co, what)                                                                   \
 	do {                                                                                       \
 		render_texts_done(&(s)->texts);                                                    \
@@ -194,36 +177,18 @@ static void write_step(struct co *co)
 	if (!co->ok)
 		RENDER_FAIL(s, co, "postgresql.conf");
 	s->changed |= s->put.changed;
-	/* Before a start the file may be that of a base backup or a rewind. */
-	if (s->texts.hba.len > 0 && p->hba_hash != 0 && !s->for_start &&
-		p->state == PG_STATE_RUNNING) {
-		read_file(co, p->config_dir, "pg_hba.conf");
+	for (s->file = RULES_HBA; s->file < RULES_FILES; s->file++) {
+		s->rules = (struct seq_rules_write){ .p = p,
+			.file = s->file,
+			.text = s->file == RULES_HBA ? &s->texts.hba : &s->texts.ident,
+			.for_start = s->for_start };
+		co_call(co, &s->rules.co, seq_rules_write_step);
 		CO_WAIT(co);
-		if (take_edited_hba(s, co)) {
-			write_file(s, p->config_dir, "pg_hba.conf.edited", &s->edited);
-			CO_WAIT(co);
-			buf_done(&s->edited);
-			log_warning(
-				"replacing pg_hba.conf, which was edited by hand%s; put such rules "
-				"into postgresql.pg_hba",
-				co->ok ? " and is kept as pg_hba.conf.edited" : "");
+		if (!co->ok) {
+			render_texts_done(&s->texts);
+			CO_RETURN(co, false, "%s", co->note);
 		}
-	}
-	p->hba_hash = 0;
-	if (s->texts.hba.len > 0) {
-		write_file(s, p->config_dir, "pg_hba.conf", &s->texts.hba);
-		CO_WAIT(co);
-		if (!co->ok)
-			RENDER_FAIL(s, co, "pg_hba.conf");
-		p->hba_hash = hash_of(&s->texts.hba);
-		s->changed |= s->put.changed;
-	}
-	if (s->texts.ident.len > 0) {
-		write_file(s, p->config_dir, "pg_ident.conf", &s->texts.ident);
-		CO_WAIT(co);
-		if (!co->ok)
-			RENDER_FAIL(s, co, "pg_ident.conf");
-		s->changed |= s->put.changed;
+		s->changed |= s->rules.changed;
 	}
 	if (s->texts.pass.len > 0) {
 		write_path(s, p->pgpass, &s->texts.pass, 0600);

@@ -504,7 +504,7 @@ static void seq_own_step(struct co *co)
 	struct seq_own *s = (struct seq_own *)co;
 	struct pgctx *p = s->p;
 	CO_BEGIN(co);
-	p->hba_hash = 0;
+	p->rules[RULES_HBA].hash = 0;
 	remove_config(co, p, "pg_hba.conf");
 	CO_WAIT(co);
 	if (!co->ok)

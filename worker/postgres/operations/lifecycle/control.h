@@ -8,6 +8,7 @@
 #include "worker/postgres/pgctx.h"
 #include "worker/postgres/operations/write_file.h"
 #include "worker/postgres/config/render.h"
+#include "worker/postgres/config/rules_files.h"
 #include "worker/postgres/operations/lifecycle/socket_locks.h"
 #include "worker/postgres/operations/lifecycle/walsenders.h"
 #include "worker/postgres/config/settings_check.h"
@@ -26,7 +27,8 @@ struct seq_render {
 	const struct pg_control *control;
 	bool changed, is_users;
 	struct render_texts texts;
-	struct buf edited; /* a pg_hba.conf that is about to be replaced */
+	enum rules_file file;
+	struct seq_rules_write rules;
 	struct seq_found found;
 	struct seq_put put;
 	struct seq_trial trial;
