@@ -344,8 +344,8 @@ static void warn(const json_t *before, const json_t *after)
 	warn_of_invalid_slots(before, after);
 }
 
-/* An agent tries the rules of a request itself. With a configuration file the change goes straight to
- * the DCS, so they are tried here, if this machine has the data of a member. */
+/* An agent tries the rules of a request itself. With a configuration file the change goes straight
+ * to the DCS, so they are tried here, if this machine has the data of a member. */
 static void try_rules(const struct ctl *c, const json_t *before, const json_t *after)
 {
 	char program[LIMIT_PATH];
@@ -358,7 +358,8 @@ static void try_rules(const struct ctl *c, const json_t *before, const json_t *a
 		.config_dir = json_path_text(pg, "config_dir"),
 		.scratch = tmp != NULL ? tmp : "/tmp" };
 	if (trial.data_dir == NULL || geteuid() == 0 ||
-		!program_find(json_path_text(pg, "bin_dir"), name != NULL ? name : "postgres", program, sizeof(program)))
+		!program_find(json_path_text(pg, "bin_dir"), name != NULL ? name : "postgres",
+			program, sizeof(program)))
 		return;
 	if (trial.config_dir == NULL)
 		trial.config_dir = trial.data_dir;

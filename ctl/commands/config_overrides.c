@@ -52,14 +52,15 @@ static void add_sources(const json_t *member, const char *key, json_t *names_by_
 	json_object_foreach(json_object_get(member, "overrides"), source, own)
 	{
 		size_t i = 0;
-		while (i < json_array_size(own) && !covers(json_string_value(json_array_get(own, i)), key))
+		while (i < json_array_size(own) &&
+			!covers(json_string_value(json_array_get(own, i)), key))
 			i++;
 		if (i == json_array_size(own))
 			continue;
 		const char *others = json_string_value(json_object_get(names_by_source, source));
 		json_object_set_new(names_by_source, source,
-			json_sprintf("%s%s%s", others != NULL ? others : "", others != NULL ? ", " : "",
-				json_path_or_empty(member, "name")));
+			json_sprintf("%s%s%s", others != NULL ? others : "",
+				others != NULL ? ", " : "", json_path_or_empty(member, "name")));
 	}
 }
 
@@ -100,6 +101,7 @@ void overrides_warn(struct ctl *c, const char *scope, const json_t *patch, struc
 	}
 	if (status == NULL || unknown.len > 0)
 		buf_addf(out,
-			"could not check whether the own configuration of %s overrides this change\n",
+			"could not check whether the own configuration of %s overrides this "
+			"change\n",
 			status == NULL ? "a member" : buf_str(&unknown));
 }

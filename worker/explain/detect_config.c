@@ -117,7 +117,8 @@ static void detect_refused_rules(struct explain *ex)
 	enum rules_file file = rules[RULES_HBA].refused[0] != '\0' ? RULES_HBA : RULES_IDENT;
 	if (rules[file].refused[0] != '\0')
 		condition_holds(&ex->conditions, CONDITION_HBA_NOT_APPLIED,
-			.setting = file == RULES_HBA ? "pg_hba" : "pg_ident", .reason = rules[file].refused);
+			.setting = file == RULES_HBA ? "pg_hba" : "pg_ident",
+			.reason = rules[file].refused);
 }
 
 void detect_config(struct explain *ex)

@@ -127,7 +127,7 @@ struct pgctx {
 	struct rules_state rules[RULES_FILES];
 	unsigned rules_trial_count;
 	/* callbacks */
-	bool rendering;	   /* a sequence writes the configuration files: one at a time */
+	bool rendering; /* a sequence writes the configuration files: one at a time */
 	bool callbacks_called, bootstrapping;
 	bool on_stop_called; /* callbacks.c: it was the last callback, on_reload aside */
 	bool accept_due;     /* of the last start: nobody has seen it accept connections yet */

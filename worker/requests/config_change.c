@@ -151,7 +151,8 @@ static enum err_code check_values(
 		       : hba_change_check(c->rq->g->tree, stored, next, buf_str(&old), err);
 }
 
-/* A task may be replacing the data directory. Each member tries the rules again before it uses them. */
+/* A task may be replacing the data directory. Each member tries the rules again before it uses
+ * them. */
 static bool can_try_rules(const struct config_write *c)
 {
 	const struct server *srv = c->rq->server;

@@ -119,7 +119,8 @@ bool hba_change_touches(const json_t *before, const json_t *after)
 	return touches;
 }
 
-const char *hba_change_text(const json_t *before, const json_t *after, unsigned list, struct buf *out)
+const char *hba_change_text(
+	const json_t *before, const json_t *after, unsigned list, struct buf *out)
 {
 	const char *key = list < HBA_LISTS ? hba_lists[list] : hba_ident_lists[list - HBA_LISTS];
 	json_auto_t *lines = hba_lines(list_of(after, key));

@@ -17,7 +17,8 @@ MUST_USE enum err_code hba_change_remove(json_t *config, const char *rule, struc
 bool hba_change_touches(const json_t *before, const json_t *after);
 #define HBA_CHANGE_LISTS 8 /* those of pg_hba, and then those of pg_ident */
 /* Returns the key of that list and its text for rules_trial.h, or NULL if it is not changed. */
-const char *hba_change_text(const json_t *before, const json_t *after, unsigned list, struct buf *out);
+const char *hba_change_text(
+	const json_t *before, const json_t *after, unsigned list, struct buf *out);
 #define HBA_CHANGE_REFUSED "PostgreSQL does not accept postgresql.%s: %s"
 /* Refuses what would lock out the nodes of a cluster of init, although their agents complete the
  * lists. old_members names the members whose agents do not, and is "" if there are none. */

@@ -30,7 +30,8 @@ static enum err_code read_whole(const char *path, struct buf *out, struct err *e
 	while (fd >= 0 && !out->failed && (n = read(fd, chunk, sizeof(chunk))) > 0)
 		buf_add(out, chunk, (size_t)n);
 	return n == 0 ? ERR_OK
-		      : err_set(err, ERR_SYS, out->failed ? EFBIG : errno, "could not read %s", path);
+		      : err_set(err, ERR_SYS, out->failed ? EFBIG : errno, "could not read %s",
+				path);
 }
 
 /* ---- the empty directory ---- */
@@ -43,7 +44,8 @@ static enum err_code copy_file(const char *from, const char *to, const char *nam
 	if (read_whole(path, &bytes, err) != ERR_OK)
 		return err->code;
 	snprintf(path, sizeof(path), "%s/%s", to, name);
-	return file_write(path, bytes.data, bytes.len, (struct file_options){ .no_sync = true }, err);
+	return file_write(
+		path, bytes.data, bytes.len, (struct file_options){ .no_sync = true }, err);
 }
 
 /* It has what a postmaster needs before it reads the rules. Without pg_wal it gets no further. */
@@ -128,7 +130,8 @@ static long line_number(const char *complaint, const char *file)
 	return word == NULL ? 0 : strtol(word + strcspn(word, "0123456789"), NULL, 10);
 }
 
-static enum err_code refuse(const char *complaint, const char *file, const char *text, struct err *err)
+static enum err_code refuse(
+	const char *complaint, const char *file, const char *text, struct err *err)
 {
 	long number = line_number(complaint, file);
 	size_t len = strcspn(complaint, "\n");
@@ -146,7 +149,8 @@ static enum err_code refuse(const char *complaint, const char *file, const char 
 		(int)utf8_fit(text, strcspn(text, "=#\n"), RULE_SHOWN), text, shown, complaint);
 }
 
-/* A postmaster exits at a wrong pg_hba.conf. After a wrong pg_ident.conf it goes on, without maps. */
+/* A postmaster exits at a wrong pg_hba.conf. After a wrong pg_ident.conf it goes on, without maps.
+ */
 static enum err_code judge(const struct rules_trial *t, const char *log, const char *file,
 	const char *text, struct err *err)
 {
@@ -157,7 +161,8 @@ static enum err_code judge(const struct rules_trial *t, const char *log, const c
 		return err->code;
 	end += strlen(fatal);
 	bool has_read = str_starts(end, "required WAL directory");
-	if (is_hba && str_starts(end, "could not load ") && strstr(log, "contains no entries") != NULL &&
+	if (is_hba && str_starts(end, "could not load ") &&
+		strstr(log, "contains no entries") != NULL &&
 		(complaint == NULL || str_starts(complaint, "configuration file")))
 		return err_set(err, ERR_INVAL, 0, "the list has no rule");
 	if (complaint != NULL && (is_hba ? str_starts(end, "could not load ") : has_read))
@@ -174,12 +179,16 @@ enum err_code rules_trial_run(const struct rules_trial *t, const char *text, str
 	AUTO_FREE char *config_dir = realpath(t->config_dir, NULL);
 	/* Base backups and pg_rewind skip a file with this prefix. */
 	if (config_dir == NULL ||
-		!str_format(file, sizeof(file), "%s/pgsql_tmp.%s.%d", config_dir, t->key, (int)getpid()) ||
-		!str_format(dir, sizeof(dir), "%s/rules.XXXXXX", t->scratch) || mkdtemp(dir) == NULL)
-		return err_set(err, ERR_SYS, errno, "could not use %s and %s", t->config_dir, t->scratch);
+		!str_format(file, sizeof(file), "%s/pgsql_tmp.%s.%d", config_dir, t->key,
+			(int)getpid()) ||
+		!str_format(dir, sizeof(dir), "%s/rules.XXXXXX", t->scratch) ||
+		mkdtemp(dir) == NULL)
+		return err_set(
+			err, ERR_SYS, errno, "could not use %s and %s", t->config_dir, t->scratch);
 	enum err_code rc = fill_directory(t, dir, err);
 	if (rc == ERR_OK)
-		rc = file_write(file, text, strlen(text), (struct file_options){ .no_sync = true }, err);
+		rc = file_write(
+			file, text, strlen(text), (struct file_options){ .no_sync = true }, err);
 	if (rc == ERR_OK) {
 		run_postmaster(t, dir, file, &log, err);
 		rc = judge(t, buf_str(&log), file, text, err);

@@ -1,7 +1,7 @@
-/* Asks PostgreSQL whether it accepts a pg_hba.conf or a pg_ident.conf. Only a postmaster reads these
- * files, so one is started in an empty directory. It has no data and no network address, and exits
- * by itself as soon as it has read the file. This blocks: pgregentctl calls it, and the worker runs
- * it as a job. */
+/* Asks PostgreSQL whether it accepts a pg_hba.conf or a pg_ident.conf. Only a postmaster reads
+ * these files, so one is started in an empty directory. It has no data and no network address, and
+ * exits by itself as soon as it has read the file. This blocks: pgregentctl calls it, and the
+ * worker runs it as a job. */
 #pragma once
 #include "common/core/err.h"
 
@@ -16,8 +16,8 @@ struct rules_trial {
 	const char *scratch;	/* a directory for temporary files */
 };
 
-/* ERR_INVAL: PostgreSQL refuses the text, and err has the first wrong rule and the reason. Any other
- * error means that it could not be asked. */
+/* ERR_INVAL: PostgreSQL refuses the text, and err has the first wrong rule and the reason. Any
+ * other error means that it could not be asked. */
 MUST_USE enum err_code rules_trial_run(
 	const struct rules_trial *t, const char *text, struct err *err);
 /* The job. args are the fields of struct rules_trial, and a file with the text, which is removed.

@@ -112,7 +112,8 @@ static void take_present_file(struct seq_rules_write *s)
 /* An earlier release may have written a wrong text, or a file that a rule names may be gone. */
 static bool follows_failed_start(const struct seq_rules_write *s)
 {
-	return s->for_start && s->p->h->pg.exit_class == EXIT_CLASS_CODE && s->p->h->pg.exit_code != 0;
+	return s->for_start && s->p->h->pg.exit_class == EXIT_CLASS_CODE &&
+	       s->p->h->pg.exit_code != 0;
 }
 
 /* A new cluster has no earlier rules, and those of initdb would admit everybody. */
@@ -127,7 +128,8 @@ static void note_refusal(struct seq_rules_write *s, const char *why)
 	char text[sizeof(state->refused)];
 	utf8_copy(text, sizeof(text), why);
 	if (text[0] != '\0' && !str_eq(text, state->refused))
-		log_warning("PostgreSQL does not accept postgresql.%s, so the last rules that worked stay: %s",
+		log_warning("PostgreSQL does not accept postgresql.%s, so the last rules that "
+			    "worked stay: %s",
 			keys[s->file], text);
 	memcpy(state->refused, text, sizeof(text));
 }
@@ -176,7 +178,8 @@ void seq_rules_write_step(struct co *co)
 		put(s, ".edited", &s->edited);
 		CO_WAIT(co);
 		buf_done(&s->edited);
-		log_warning("replacing pg_hba.conf, which was edited by hand%s; put such rules into postgresql.pg_hba",
+		log_warning("replacing pg_hba.conf, which was edited by hand%s; put such rules "
+			    "into postgresql.pg_hba",
 			co->ok ? " and is kept as pg_hba.conf.edited" : "");
 	}
 	state->hash = 0;
