@@ -20,9 +20,14 @@ FUTURE = "2099-01-01T03:00:00+00:00"
 
 def mistakes_in_the_configuration(c, op):
     n0, n1 = c.members
-    with open(n0.dir + "/data/pg_hba.conf", "a") as f:
-        f.write(NEVER_MATCHES + "\nhost all all 10.0.0.0/8 scram-sha256\n")
-    op.finds("hba_invalid", n0, r'line \d+: invalid authentication method "scram-sha256"', "Do not restart")
+    # A rule was right when it was stored, and its file is removed later.
+    for m in c.members:
+        m.put("data/admins", "anna\n")
+    set_config(c, postgresql={"pg_hba": HBA + [NEVER_MATCHES, "host all @admins 10.0.0.0/8 md5"]})
+    wait_until(lambda: n0.sql("SELECT 1 FROM pg_hba_file_rules WHERE user_name = '{anna}'"), BOUND, "the rule is in the file")
+    n0.remove("data/admins")
+    n0.sql("SELECT pg_reload_conf()")
+    op.finds("hba_invalid", n0, r'line \d+: could not open .*admins', "Do not restart")
     started = n0.sql("SELECT pg_postmaster_start_time()")
     assert "PostgreSQL would not start" in op.run("restart", "it", "n0", "--force").stdout.decode()
     assert n0.sql("SELECT pg_postmaster_start_time()") == started
