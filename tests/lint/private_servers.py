@@ -10,6 +10,7 @@ TAKES_SETTINGS = re.compile(r"\bprivate_server_(settings|options)\(")
 STARTS_NO_SERVER = re.compile(r'"-C"|"pg_ctl", "stop"|pg_ctl, "(stop|status)"|\{ "initdb",')
 FUNCTION = re.compile(r"^\w[^\n;{}=]*?\b(\w+)\([^;{}]*\)\n\{\n(.*?)^\}", re.M | re.S)
 EXCEPTIONS = {
+    "common/config/access/rules_trial.c": {"run_postmaster": "an empty directory, in which the start fails"},
     "worker/postgres/operations/argv.c": {"argv_postmaster": "the member's own server", "argv_initdb": "no data yet",
                                           "argv_basebackup": "no server", "argv_rewind": "argv_single() has recovered the data"},
     "worker/postgres/config/render.c": {"render_postmaster": "the member's own server"},
