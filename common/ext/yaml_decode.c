@@ -2,6 +2,7 @@
  * parser itself says "line 1" for each of these. See yaml_parts.h. */
 #include <string.h>
 
+#include "common/core/text_input.h"
 #include "common/ext/yaml_parts.h"
 
 /* One character of valid UTF-8: its length, 0 = not UTF-8. */
@@ -21,40 +22,6 @@ static size_t utf8_char(const unsigned char *s, size_t left, uint32_t *out)
 		return 0;
 	*out = c;
 	return n;
-}
-
-static void add_utf8(struct buf *out, uint32_t c)
-{
-	char s[4];
-	size_t n = c < 0x80 ? 1 : c < 0x800 ? 2 : c < 0x10000 ? 3 : 4;
-	static const unsigned char lead[] = { 0, 0, 0xc0, 0xe0, 0xf0 };
-	for (size_t i = n; i-- > 1; c >>= 6)
-		s[i] = (char)(0x80 | (c & 0x3f));
-	s[0] = (char)(lead[n] | c);
-	buf_add(out, s, n);
-}
-
-/* UTF-16 as Windows' editors save it ("Unicode"). */
-static enum err_code from_utf16(
-	const unsigned char *s, size_t len, bool big, struct buf *out, struct err *err)
-{
-	if (len % 2 != 0)
-		return err_set(err, ERR_PARSE, 0,
-			"the file is cut off in the middle of a character of UTF-16: save it as "
-			"UTF-8");
-	for (size_t i = 0; i < len; i += 2) {
-		uint32_t c = big ? (uint32_t)s[i] << 8 | s[i + 1] : (uint32_t)s[i + 1] << 8 | s[i];
-		if (c >= 0xd800 && c < 0xdc00 && i + 3 < len) {
-			uint32_t low = big ? (uint32_t)s[i + 2] << 8 | s[i + 3]
-					   : (uint32_t)s[i + 3] << 8 | s[i + 2];
-			if (low >= 0xdc00 && low < 0xe000) {
-				c = 0x10000 + ((c - 0xd800) << 10 | (low - 0xdc00));
-				i += 2;
-			}
-		}
-		add_utf8(out, c); /* half a pair is found by the check that follows */
-	}
-	return out->failed ? err_set(err, ERR_LIMIT, 0, "over %zu bytes", out->max) : ERR_OK;
 }
 
 /* What YAML allows in a file. */
@@ -97,26 +64,7 @@ static enum err_code check(const char *text, size_t len, struct err *err)
 
 enum err_code yaml_decode(const char *bytes, size_t len, struct buf *out, struct err *err)
 {
-	const unsigned char *s = (const unsigned char *)bytes;
-	enum err_code rc = ERR_OK;
-	bool two = len >= 2, wide = len >= 4;
-	if ((wide && memcmp(s, "\xff\xfe\0\0", 4) == 0) ||
-		(wide && memcmp(s, "\0\0\xfe\xff", 4) == 0))
-		return err_set(err, ERR_PARSE, 0, "the file is UTF-32: save it as UTF-8");
-	if (two && s[0] == 0xff && s[1] == 0xfe)
-		rc = from_utf16(s + 2, len - 2, false, out, err);
-	else if (two && s[0] == 0xfe && s[1] == 0xff)
-		rc = from_utf16(s + 2, len - 2, true, out, err);
-	else if (two && s[0] != 0 && s[1] == 0) /* no mark; the first character is ASCII */
-		rc = from_utf16(s, len, false, out, err);
-	else if (two && s[0] == 0 && s[1] != 0)
-		rc = from_utf16(s, len, true, out, err);
-	else if (len >= 3 && memcmp(s, "\xef\xbb\xbf", 3) == 0)
-		buf_add(out, bytes + 3, len - 3);
-	else
-		buf_add(out, bytes, len);
-	if (rc == ERR_OK && out->failed)
-		rc = err_set(err, ERR_LIMIT, 0, "over %zu bytes", out->max);
+	enum err_code rc = text_input_decode(bytes, len, out, err);
 	return rc == ERR_OK ? check(buf_str(out), out->len, err) : rc;
 }
 

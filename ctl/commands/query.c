@@ -5,6 +5,7 @@
 
 #include "common/core/clock.h"
 #include "common/core/str.h"
+#include "common/core/text_input.h"
 #include "common/ext/json.h"
 #include "common/ext/sql.h"
 #include "ctl/ctl.h"
@@ -31,16 +32,16 @@ static char *read_sql(const char *path)
 	if (f == NULL)
 		fail_usage(
 			"Invalid value for '-f' / '--file': '%s': No such file or directory", path);
-	char *text = malloc(SQL_MAX + 1);
-	if (text == NULL)
-		fail("out of memory");
-	size_t n = fread(text, 1, SQL_MAX + 1, f);
-	if (ferror(f) || n > SQL_MAX || memchr(text, '\0', n) != NULL)
-		fail("%s cannot be read, is larger than %d bytes, or is not text", path, SQL_MAX);
-	text[n] = '\0';
+	AUTO(buf) text = BUF_INIT(SQL_MAX);
+	struct err err = ERR_INIT;
+	const char *name = f == stdin ? "standard input" : path;
+	if (text_input_read(f, &text, &err) != ERR_OK)
+		fail("%s: %s", name, err.text);
+	if (strlen(buf_str(&text)) != text.len)
+		fail("%s is not text: it has a zero byte", name);
 	if (f != stdin)
 		(void)fclose(f);
-	return text;
+	return strdup(buf_str(&text));
 }
 
 static bool format_known(const char *format)

@@ -7,15 +7,21 @@
 #include <unistd.h>
 
 #include "common/core/str.h"
+#include "common/core/text_input.h"
 #include "ctl/ctl.h"
 
 #define ASK_MAX 100 /* a stream of nonsense is not a user */
 
 static bool read_line(char *out, size_t out_len)
 {
-	char line[1024];
+	static struct text_lines answers;
+	struct err err = ERR_INIT;
+	answers.file = stdin;
 	(void)fflush(stdout);
-	if (fgets(line, sizeof(line), stdin) == NULL) {
+	enum err_code rc = text_input_line(&answers, out, out_len, &err);
+	if (rc == ERR_PARSE)
+		fail("standard input: %s", err.text);
+	if (rc == ERR_NOTFOUND) {
 		(void)fputs("Aborted!\n", stderr);
 		if (!isatty(STDIN_FILENO))
 			(void)fputs("The input ended before this question was answered. Most "
@@ -23,8 +29,7 @@ static bool read_line(char *out, size_t out_len)
 				stderr);
 		exit(1);
 	}
-	line[strcspn(line, "\r\n")] = '\0';
-	return str_copy(out, out_len, line);
+	return rc == ERR_OK;
 }
 
 void prompt_text(const char *text, const char *def, char *out, size_t out_len)
@@ -36,6 +41,7 @@ void prompt_text(const char *text, const char *def, char *out, size_t out_len)
 			printf("%s: ", text);
 		if (!read_line(out, out_len))
 			continue;
+		text_input_trim(out);
 		if (out[0] != '\0')
 			return;
 		if (def != NULL && str_copy(out, out_len, def))
@@ -92,15 +98,6 @@ void prompt_hidden(const char *text, char *out, size_t out_len)
 		fail("No usable answer");
 }
 
-static void strip(char *text)
-{
-	size_t start = strspn(text, " \t"), n = strlen(text + start);
-	while (n > 0 && (text[start + n - 1] == ' ' || text[start + n - 1] == '\t'))
-		n--;
-	memmove(text, text + start, n);
-	text[n] = '\0';
-}
-
 bool prompt_confirm(const char *text)
 {
 	for (int i = 0; i < ASK_MAX; i++) {
@@ -108,7 +105,7 @@ bool prompt_confirm(const char *text)
 		printf("%s [y/N]: ", text);
 		if (!read_line(answer, sizeof(answer)))
 			continue;
-		strip(answer);
+		text_input_trim(answer);
 		if (str_eq_nocase(answer, "y") || str_eq_nocase(answer, "yes"))
 			return true;
 		if (answer[0] == '\0' || str_eq_nocase(answer, "n") || str_eq_nocase(answer, "no"))

@@ -13,6 +13,7 @@
 #include "common/config/load/generate.h"
 #include "common/core/limits.h"
 #include "common/core/str.h"
+#include "common/core/text_input.h"
 #include "common/ext/json.h"
 #include "common/ext/sql.h"
 #include "worker/oneshot/oneshot.h"
@@ -75,16 +76,16 @@ static enum err_code ask_password(char *out, size_t len, struct err *err)
 		quiet.c_lflag &= ~(tcflag_t)ECHO;
 		tcsetattr(fileno(in), TCSAFLUSH, &quiet);
 	}
-	bool ok = fgets(out, (int)len, in) != NULL;
+	enum err_code rc = text_input_line(&(struct text_lines){ .file = in }, out, len, err);
 	if (echo)
 		tcsetattr(fileno(in), TCSAFLUSH, &old);
 	fputs("\n", tty != NULL ? tty : stderr);
 	if (tty != NULL)
 		fclose(tty);
-	out[ok ? strcspn(out, "\r\n") : 0] = '\0';
-	return ok ? ERR_OK
-		  : err_set(err, ERR_STATE, 0,
-			    "a password is needed: in the DSN, in PGPASSWORD, or on the terminal");
+	if (rc == ERR_NOTFOUND)
+		return err_set(err, ERR_STATE, 0,
+			"a password is needed: in the DSN, in PGPASSWORD, or on the terminal");
+	return rc == ERR_OK ? ERR_OK : err_wrap(err, "could not read the password");
 }
 
 static enum err_code superuser(json_t **out, const PQconninfoOption *dsn, struct err *err)

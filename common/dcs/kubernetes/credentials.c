@@ -10,6 +10,7 @@
 
 #include "common/core/log.h"
 #include "common/core/str.h"
+#include "common/core/text_input.h"
 #include "common/ext/b64.h"
 #include "common/ext/json.h"
 #include "common/ext/yaml.h"
@@ -25,15 +26,13 @@
 static bool read_token(struct kube_access *a)
 {
 	char text[KUBE_TOKEN_MAX];
-	int fd = open(a->token_file, O_RDONLY | O_CLOEXEC);
-	ssize_t n = fd >= 0 ? read(fd, text, sizeof(text) - 1) : -1;
-	if (fd >= 0)
-		close(fd);
-	if (n <= 0 || n == (ssize_t)sizeof(text) - 1)
+	struct err err = ERR_INIT;
+	FILE *file = fopen(a->token_file, "re");
+	if (file == NULL)
 		return false;
-	text[n] = '\0';
-	text[strcspn(text, "\r\n")] = '\0';
-	return text[0] != '\0' && str_copy(a->token, sizeof(a->token), text);
+	enum err_code rc = text_input_value(file, text, sizeof(text), &err);
+	fclose(file);
+	return rc == ERR_OK && str_copy(a->token, sizeof(a->token), text);
 }
 
 void kube_access_token(struct kube_access *a, bool refused, int64_t now_ms)

@@ -9,6 +9,7 @@
 #include "common/core/clock.h"
 #include "common/core/file.h"
 #include "common/core/str.h"
+#include "common/core/text_input.h"
 #include "common/ext/json.h"
 #include "worker/programs/etcd/managed/private_files.h"
 #include "worker/programs/setup/setup.h"
@@ -37,9 +38,14 @@ static bool can_sign(const json_t *authority)
 
 static json_t *read_authority(const char *path, struct err *err)
 {
+	AUTO(buf) bytes = BUF_INIT(PRIVATE_FILE_MAX);
 	AUTO(buf) text = BUF_INIT(PRIVATE_FILE_MAX);
-	if (private_read(path[0] == '/' ? "" : ".", path + (path[0] == '/'), &text, err) != ERR_OK)
+	if (private_read(path[0] == '/' ? "" : ".", path + (path[0] == '/'), &bytes, err) != ERR_OK)
 		return NULL;
+	if (text_input_decode(buf_str(&bytes), bytes.len, &text, err) != ERR_OK) {
+		err_wrap(err, "--authority %s", path);
+		return NULL;
+	}
 	json_auto_t *all = json_read(buf_str(&text), text.len, NULL);
 	json_auto_t *authority =
 		all != NULL

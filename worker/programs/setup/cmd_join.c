@@ -8,6 +8,7 @@
 
 #include "common/core/clock.h"
 #include "common/core/str.h"
+#include "common/core/text_input.h"
 #include "common/core/wait.h"
 #include "common/ext/json.h"
 #include "worker/programs/setup/setup.h"
@@ -27,13 +28,17 @@ enum err_code join_read_token(struct setup *s, const char *given, struct err *er
 	} else {
 		if (isatty(0))
 			fputs("Token: ", stderr);
-		if (fgets(text, sizeof(text), stdin) == NULL)
+		enum err_code rc = text_input_value(stdin, text, sizeof(text), err);
+		if (rc != ERR_OK && rc != ERR_NOTFOUND)
+			return err_wrap(err, "could not read the token from standard input");
+		if (rc != ERR_OK)
 			return err_set(err, ERR_INVAL, 0,
 				"a token is needed, as an argument or on standard input: pgregent "
 				"token on a node of the cluster prints one");
 	}
+	text_input_trim(text);
 	/* The whole line that pgregent token prints is accepted too. */
-	char *word = text + strspn(text, " \t");
+	char *word = text;
 	if (str_starts(word, "pgregent join "))
 		word += strlen("pgregent join ");
 	word[strcspn(word, " \t\r\n")] = '\0';

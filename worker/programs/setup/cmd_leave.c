@@ -6,6 +6,7 @@
 
 #include "common/core/clock.h"
 #include "common/core/str.h"
+#include "common/core/text_input.h"
 #include "common/core/wait.h"
 #include "common/ext/b64.h"
 #include "common/ext/json.h"
@@ -195,8 +196,12 @@ static enum err_code confirm(struct err *err)
 	printf(" [y/N] ");
 	fflush(stdout);
 	alive_say(0);
-	if (fgets(answer, sizeof(answer), stdin) != NULL &&
-		(str_eq_nocase(answer, "y\n") || str_eq_nocase(answer, "yes\n")))
+	if (text_input_line(&(struct text_lines){ .file = stdin }, answer, sizeof(answer), err) ==
+		ERR_OK)
+		text_input_trim(answer);
+	else
+		answer[0] = '\0';
+	if (str_eq_nocase(answer, "y") || str_eq_nocase(answer, "yes"))
 		return ERR_OK;
 	return err_set(err, ERR_DENIED, 0, "not confirmed, and nothing was changed");
 }

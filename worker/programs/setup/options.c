@@ -8,6 +8,7 @@
 #include "common/config/quantity.h"
 #include "common/config/validate/command_hint.h"
 #include "common/core/str.h"
+#include "common/core/text_input.h"
 #include "worker/programs/setup/setup.h"
 
 #define EXPIRES_MAX_S (30 * 86400)
@@ -162,9 +163,12 @@ static enum err_code take_secret(
 	memset(argument, '*', strlen(argument));
 	if (!fits)
 		return err_set(err, ERR_INVAL, 0, "--%s: the value is too long", k->name);
-	if (str_eq(value, "-") && fgets(value, sizeof(value), stdin) == NULL)
-		return err_set(err, ERR_INVAL, 0, "--%s -: standard input is empty", k->name);
-	value[strcspn(value, "\r\n")] = '\0';
+	if (str_eq(value, "-") && text_input_value(stdin, value, sizeof(value), err) != ERR_OK)
+		return err->code == ERR_NOTFOUND
+			       ? err_set(err, ERR_INVAL, 0, "--%s -: standard input is empty",
+					 k->name)
+			       : err_wrap(err, "--%s -: standard input", k->name);
+	text_input_trim(value);
 	*out = value;
 	return ERR_OK;
 }

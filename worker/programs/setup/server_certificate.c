@@ -4,6 +4,7 @@
 
 #include "common/core/clock.h"
 #include "common/core/str.h"
+#include "common/core/text_input.h"
 #include "common/ext/json.h"
 #include "worker/programs/etcd/managed/given_certificate.h"
 #include "worker/programs/etcd/managed/private_files.h"
@@ -41,9 +42,14 @@ static enum err_code check_addresses(
 
 json_t *server_certificate_read(const char *path, const json_t *registry, struct err *err)
 {
+	AUTO(buf) bytes = BUF_INIT(PRIVATE_FILE_MAX);
 	AUTO(buf) text = BUF_INIT(PRIVATE_FILE_MAX);
-	if (private_read(path[0] == '/' ? "" : ".", path + (path[0] == '/'), &text, err) != ERR_OK)
+	if (private_read(path[0] == '/' ? "" : ".", path + (path[0] == '/'), &bytes, err) != ERR_OK)
 		return NULL;
+	if (text_input_decode(buf_str(&bytes), bytes.len, &text, err) != ERR_OK) {
+		err_wrap(err, "--certificate %s", path);
+		return NULL;
+	}
 	json_auto_t *certificate = given_certificate_read(buf_str(&text), err);
 	if (certificate != NULL && check_addresses(certificate, registry, err) == ERR_OK)
 		return json_incref(certificate);
