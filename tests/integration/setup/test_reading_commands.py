@@ -88,7 +88,7 @@ CHANGES = {
     "pgregent init": NODE + " --cluster --adopt --restart --replace-certificate --vip --hostname --pooler --fast-failover --backup --standby-of "
                             "--from-backup --from-stanza --from-version --authority --to --timeline --expires --locale --notify",
     "pgregent join": NODE + " --witness", "pgregent token": "--expires --dir",
-    "pgregent set": "--vip --hostname --certificate --pooler --no-pooler --backup --notify --dir",
+    "pgregent set": "--vip --hostname --certificate --pooler --no-pooler --backup --notify --memory --force --dir",
     "pgregent authority": "--dir", "pgregent nodes": "--dir",
     "pgregent move": "--address --foreground --no-start --config --dir", "pgregent leave": "--site --force --config --dir",
 }

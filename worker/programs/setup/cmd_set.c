@@ -378,6 +378,14 @@ enum err_code command_set(struct setup *s, struct err *err)
 {
 	AUTO(entry) e = { .doc = NULL };
 	json_auto_t *warnings = json_array();
+	if (s->o.memory_mb != 0 && changes_anything(&s->o))
+		return err_set(err, ERR_INVAL, 0,
+			"--memory changes only this node: set the others in a command of their "
+			"own");
+	if (s->o.memory_mb != 0)
+		return command_set_memory(s, err);
+	if (s->o.force)
+		return err_set(err, ERR_INVAL, 0, "--force needs --memory");
 	if (node_files_open(s, err) != ERR_OK ||
 		registry_change(&s->node, s->registry, DCS_PATIENCE_MS, NULL, NULL, &e, err) !=
 			ERR_OK)

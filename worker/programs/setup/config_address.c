@@ -101,22 +101,29 @@ static enum err_code check_replaced(
 	return ERR_OK;
 }
 
-enum err_code config_address_replace(
-	const struct setup *s, const char *const *old, struct buf *out, struct err *err)
+enum err_code config_text_read(const struct setup *s, struct buf *out, struct err *err)
 {
-	AUTO(buf) text = BUF_INIT(PRIVATE_FILE_MAX);
 	char path[PATH_MAX];
 	if (realpath(s->config, path) == NULL)
 		return err_set(err, ERR_SYS, errno, "could not read %s", s->config);
 	become_user_below_own(s, s->config);
 	become_user_below_own(s, path);
-	enum err_code rc = private_read("", path + 1, &text, err);
+	enum err_code rc = private_read("", path + 1, out, err);
 	become_caller();
 	if (rc != ERR_OK)
 		return rc;
 	strrchr(path, '/')[1] = '\0';
 	if (access(path, W_OK) != 0)
 		return err_set(err, ERR_DENIED, errno, "could not write to %s", path);
+	return ERR_OK;
+}
+
+enum err_code config_address_replace(
+	const struct setup *s, const char *const *old, struct buf *out, struct err *err)
+{
+	AUTO(buf) text = BUF_INIT(PRIVATE_FILE_MAX);
+	if (config_text_read(s, &text, err) != ERR_OK)
+		return err->code;
 	for (size_t at = 0; at < text.len;) {
 		size_t len = strcspn(text.data + at, "\r\n");
 		AUTO_FREE char *line = strndup(text.data + at, len);

@@ -45,7 +45,7 @@ static const struct command {
 		"Changes the backup, pooler, virtual IP, host names, certificate and "
 		"notifications\n"
 		"of all nodes, or shows them. KEY is a setting of the section backup, pooler or\n"
-		"vip; KEY= removes it." },
+		"vip; KEY= removes it. --memory sizes PostgreSQL again, on this node only." },
 	{ "move", MOVE, WORDS_MAX, "[OPTIONS] [NAME=IP]...",
 		"Gives this node, whose agent is stopped, a new address, and starts the agent.\n"
 		"If several nodes move at once, run it on each, with NAME=IP for all of them.\n"
@@ -79,8 +79,8 @@ static const struct option {
 		"etcd uses N and N+100, and join N+200 (default: 2222)" },
 	{ "data-dir", "DIR", BOTH, TEXT, AT(data_dir), "PostgreSQL's data directory" },
 	{ "wal-dir", "DIR", BOTH, TEXT, AT(wal_dir), "a separate directory for pg_wal" },
-	{ "memory", "SIZE", BOTH, MEGABYTES, AT(memory_mb),
-		"size PostgreSQL for this much, such as 16GB (default: all)" },
+	{ "memory", "SIZE", BOTH | SET, MEGABYTES, AT(memory_mb),
+		"size this node for this much, such as 16GB, or with auto for all" },
 	{ "locale", "NAME", INIT, TEXT, AT(locale),
 		"how text is sorted, such as en_US.UTF-8 (default: LANG, or C.UTF-8)" },
 	{ "bin-dir", "DIR", BOTH, TEXT, AT(bin_dir), "PostgreSQL's programs" },
@@ -125,6 +125,7 @@ static const struct option {
 		"write the files, and do not start the agent" },
 	{ "site", "NAME", LEAVE, TEXT, AT(site), "remove the linked site, not a node" },
 	{ "force", "", LEAVE, FLAG, AT(force), "do not prompt" },
+	{ "force", "", SET, FLAG, AT(force), "with --memory: also replace sizes that were edited" },
 	{ "format", "FORMAT", TOKEN | NODES | SET, TEXT, AT(format),
 		"the output format (pretty|json)" },
 	{ "config", "FILE", ALL, TEXT, AT(config), "default: /etc/pgregent/pgregent.yml" },
@@ -201,9 +202,12 @@ static enum err_code set_value(
 		*(int64_t *)field = number;
 		break;
 	case MEGABYTES:
-		if (!quantity_parse(value, "MB", &number) || number < 64 || number > INT32_MAX)
+		if (str_eq_nocase(value, "auto"))
+			number = -1;
+		else if (!quantity_parse(value, "MB", &number) || number < 64 || number > INT32_MAX)
 			return err_set(err, ERR_INVAL, 0,
-				"--%s %s: allowed is 64MB or more, with the units MB, GB and TB",
+				"--%s %s: allowed is 64MB or more, with the units MB, GB and TB, "
+				"or auto",
 				k->name, value);
 		*(int64_t *)field = number;
 		break;

@@ -27,7 +27,7 @@ struct options {
 	const char *locale;
 	bool pooler, no_pooler;
 	const char *notify; /* a copy: the argument itself is overwritten */
-	int64_t memory_mb;  /* 0 = not given */
+	int64_t memory_mb;  /* 0 = not given, -1 = auto */
 	int port, rest_port, raft_port;
 	const char *format;
 	bool json; /* --format json */
@@ -161,7 +161,13 @@ pid_t node_store_pid(const struct setup *s);
 MUST_USE enum err_code config_file_write(const struct setup *s, struct err *err);
 void config_add_text(struct buf *out, const char *text); /* as a YAML scalar */
 
+/* config_sizes.c. The text of the configuration with these postgresql.default_parameters. */
+MUST_USE enum err_code config_sizes_replace(
+	const struct setup *s, json_t *sizes, struct buf *out, struct err *err);
+
 /* config_address.c */
+/* Reads the configuration, and checks that config_address_write may replace it. */
+MUST_USE enum err_code config_text_read(const struct setup *s, struct buf *out, struct err *err);
 /* The text of the configuration with s->host for each of `old`, which ends with NULL. */
 MUST_USE enum err_code config_address_replace(
 	const struct setup *s, const char *const *old, struct buf *out, struct err *err);
@@ -214,8 +220,18 @@ MUST_USE enum err_code second_site_link(struct setup *s, const json_t *identity,
 /* An agent whose first base backup is refused would exit. */
 MUST_USE enum err_code second_site_await_login(struct setup *s, struct err *err);
 
-/* sizing.c. Sets s->sizes, from the memory and the WAL volume of this machine. */
-void sizing_choose(struct setup *s);
+/* sizing.c: the settings that follow from the memory and the WAL volume of this machine. */
+enum { SIZE_SHARED_BUFFERS, SIZE_CACHE, SIZE_MAINTENANCE, SIZE_WORK, SIZE_WAL, SIZE_COUNT };
+struct sizes {
+	int64_t mb[SIZE_COUNT];
+};
+extern const char *const size_names[SIZE_COUNT];
+int64_t sizing_machine_mb(const struct setup *s);
+struct sizes sizing_for(const struct setup *s, int64_t memory_mb);
+/* Returns a bit for each of the values that an earlier sizing has chosen. */
+unsigned sizing_recognize(const struct setup *s, const struct sizes *found);
+json_t *sizing_text(int64_t mb);
+void sizing_choose(struct setup *s); /* sets s->sizes */
 void sizing_print(const struct setup *s);
 
 /* original.c */
@@ -265,6 +281,7 @@ MUST_USE enum err_code command_join(struct setup *s, struct err *err);
 MUST_USE enum err_code command_token(struct setup *s, struct err *err);
 MUST_USE enum err_code command_nodes(struct setup *s, struct err *err);
 MUST_USE enum err_code command_set(struct setup *s, struct err *err);
+MUST_USE enum err_code command_set_memory(struct setup *s, struct err *err);
 MUST_USE enum err_code command_move(struct setup *s, struct err *err);
 MUST_USE enum err_code command_leave(struct setup *s, struct err *err);
 MUST_USE enum err_code command_authority(struct setup *s, struct err *err);

@@ -13,6 +13,7 @@
 #define NODES_TOGETHER	3 /* on a machine whose node has a loopback address */
 #define CGROUP_ROOT	"/sys/fs/cgroup"
 #define MAX_CONNECTIONS 200
+#define ROUNDED_OFF_MB	4 /* by the division that gives shared_buffers */
 
 static int64_t clamp(int64_t value, int64_t least, int64_t most)
 {
@@ -66,11 +67,63 @@ static int64_t volume_mb(const char *dir)
 	return (int64_t)(volume.f_blocks * volume.f_frsize / MB);
 }
 
-static void set_size(struct setup *s, const char *name, int64_t mb)
+const char *const size_names[SIZE_COUNT] = { "shared_buffers", "effective_cache_size",
+	"maintenance_work_mem", "work_mem", "max_wal_size" };
+
+static int nodes_on_machine(const struct setup *s)
 {
-	json_object_set_new(s->sizes, name,
-		mb % 1024 == 0 ? json_sprintf("%lldGB", (long long)mb / 1024)
-			       : json_sprintf("%lldMB", (long long)mb));
+	return str_starts(s->host, "127.") || str_eq(s->host, "::1") ? NODES_TOGETHER : 1;
+}
+
+int64_t sizing_machine_mb(const struct setup *s)
+{
+	return memory_mb() / nodes_on_machine(s);
+}
+
+struct sizes sizing_for(const struct setup *s, int64_t memory)
+{
+	bool own_volume = s->wal_dir[0] != '\0';
+	int64_t wal = volume_mb(own_volume ? s->wal_dir : s->data_dir) / nodes_on_machine(s) /
+		      (own_volume ? 4 : 20);
+	struct sizes sizes;
+	sizes.mb[SIZE_SHARED_BUFFERS] = clamp(memory / 4, 16, 64 * 1024);
+	sizes.mb[SIZE_CACHE] = memory * 3 / 4;
+	sizes.mb[SIZE_MAINTENANCE] = clamp(memory / 32, 16, 1024);
+	sizes.mb[SIZE_WORK] = clamp(memory / 4 / MAX_CONNECTIONS, 4, 64);
+	/* Crash recovery replays up to this much, and a checkpoint writes at most shared_buffers.
+	 */
+	sizes.mb[SIZE_WAL] = clamp(wal, 128, clamp(memory / 2, 1024, 16 * 1024));
+	return sizes;
+}
+
+/* Nothing records the memory that a file was sized for, so each value is asked which memory it
+ * stands for. Where two answers explain equally many values, only what both explain counts. */
+unsigned sizing_recognize(const struct setup *s, const struct sizes *found)
+{
+	const int64_t guesses[] = { found->mb[SIZE_CACHE] * 4 / 3,
+		found->mb[SIZE_SHARED_BUFFERS] * 4, found->mb[SIZE_MAINTENANCE] * 32 };
+	unsigned recognized = 0;
+	int most = 0;
+	for (unsigned g = 0; g < ARRAY_LEN(guesses); g++) {
+		for (int lost = 0; guesses[g] > 0 && lost < ROUNDED_OFF_MB; lost++) {
+			struct sizes sized = sizing_for(s, guesses[g] + lost);
+			unsigned same = 0;
+			for (unsigned i = 0; i < SIZE_COUNT; i++)
+				same |= (unsigned)(sized.mb[i] == found->mb[i]) << i;
+			int count = __builtin_popcount(same);
+			recognized = count > most    ? same
+				     : count == most ? recognized & same
+						     : recognized;
+			most = count > most ? count : most;
+		}
+	}
+	return recognized;
+}
+
+json_t *sizing_text(int64_t mb)
+{
+	return mb % 1024 == 0 ? json_sprintf("%lldGB", (long long)mb / 1024)
+			      : json_sprintf("%lldMB", (long long)mb);
 }
 
 /* An adopted server keeps its settings. */
@@ -78,19 +131,11 @@ void sizing_choose(struct setup *s)
 {
 	if (s->o.witness || s->o.adopt)
 		return;
-	int share = str_starts(s->host, "127.") || str_eq(s->host, "::1") ? NODES_TOGETHER : 1;
-	int64_t memory = s->o.memory_mb != 0 ? s->o.memory_mb : memory_mb() / share;
-	bool own_volume = s->wal_dir[0] != '\0';
-	int64_t wal =
-		volume_mb(own_volume ? s->wal_dir : s->data_dir) / share / (own_volume ? 4 : 20);
+	struct sizes sizes =
+		sizing_for(s, s->o.memory_mb > 0 ? s->o.memory_mb : sizing_machine_mb(s));
 	s->sizes = json_object();
-	set_size(s, "shared_buffers", clamp(memory / 4, 16, 64 * 1024));
-	set_size(s, "effective_cache_size", memory * 3 / 4);
-	set_size(s, "maintenance_work_mem", clamp(memory / 32, 16, 1024));
-	set_size(s, "work_mem", clamp(memory / 4 / MAX_CONNECTIONS, 4, 64));
-	/* Crash recovery replays up to this much, and a checkpoint writes at most shared_buffers.
-	 */
-	set_size(s, "max_wal_size", clamp(wal, 128, clamp(memory / 2, 1024, 16 * 1024)));
+	for (unsigned i = 0; i < SIZE_COUNT; i++)
+		json_object_set_new(s->sizes, size_names[i], sizing_text(sizes.mb[i]));
 }
 
 void sizing_print(const struct setup *s)

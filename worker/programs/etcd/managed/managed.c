@@ -26,7 +26,6 @@
 #define CHECK_S	       600  /* the TLS files are checked this often, in case one was removed */
 #define STOP_MS	       1000 /* etcd waits for its clients' watches before it exits */
 #define RELOAD_MS      2000
-#define RELOAD_FILE    "reload"	 /* the agent has not read the changed files yet */
 #define LEARNER_FILE   "learner" /* this node's etcd data cannot start a cluster of its own */
 
 void managed_warn(struct node *n, const char *text)
@@ -109,6 +108,7 @@ static void reload_agent(struct node *n)
 {
 	char path[LIMIT_PATH];
 	struct ask a = { .url = "http://localhost/reload", .body = "{}", .unix_socket = path };
+	n->managed->reload_due |= n->run_dir != NULL && private_exists(n->set.base, RELOAD_FILE);
 	if (!n->managed->reload_due || !str_format(path, sizeof(path), "%s/api.sock", n->run_dir))
 		return;
 	ask_all(n, &a, 1, RELOAD_MS);

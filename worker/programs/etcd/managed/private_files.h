@@ -5,6 +5,9 @@
 
 #include "common/core/buf.h"
 
+/* The agent has not read the changed files yet. pgregent-store then makes it reload. */
+#define RELOAD_FILE "reload"
+
 #define PRIVATE_FILE_MAX (1024 * 1024)
 
 /* ERR_NOTFOUND: there is no such file. */
