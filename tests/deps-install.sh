@@ -10,7 +10,7 @@ case ${1:-} in
 --build) packages=("${build[@]}") ;;
 --demo) packages=("${build[@]}" "${demo[@]}") ;;
 --web) packages=(ansible-core python3-apt openssh-server apt-utils gnupg
-	chromium chromium-driver python3-selenium python3-jsonschema fonts-dejavu-core prometheus locales postgresql-15-cron postgresql-15-wal2json) ;;
+	chromium chromium-driver python3-selenium python3-jsonschema pg-activity fonts-dejavu-core prometheus locales postgresql-15-cron postgresql-15-wal2json) ;;
 "")
 	packages=("${build[@]}" "${demo[@]}" libcmocka-dev libfuse3-dev pgbackrest
 		etcd-client python3 python3-pytest python3-pytest-xdist python3-psycopg2

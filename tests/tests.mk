@@ -147,9 +147,10 @@ integration-stores-all: ## all cluster tests on the other kinds of DCS
 integration: ## integration tests; K=name selects some (pytest -k)
 	@$(MAKE) --no-print-directory SAN=1 integration-bins integration-debs-full integration-released
 	@tests/run/integration.sh "$(K)"
-guide: deps-install-web ## run all commands of docs/guide, and rewrite the outputs that have changed, or with ALL=1 all; as root
-	@$(MAKE) --no-print-directory SAN=0 all $(DEBS)/pg15.8.ready $(DEBS)/pg18.ready $(DEBS)/pgbackrest-newest.ready
-	@PGREGENT_BUILD=build/release PGREGENT_REWRITE_GUIDE=$(if $(ALL),all,changed) tests/run/integration.sh test_the_whole_guide tests/integration/guide
+guide: deps-install-web ## run all commands of docs/guide, and rewrite the outputs that have changed, or with ALL=1 all; PAGES='a b' runs fewer; as root
+	@$(MAKE) --no-print-directory SAN=0 all $(DEBS)/pg13.ready $(DEBS)/pg15.8.ready $(DEBS)/pg18.ready $(DEBS)/pgbackrest-newest.ready
+	@PGREGENT_BUILD=build/release PGREGENT_REWRITE_GUIDE=$(if $(ALL),all,changed) PGREGENT_GUIDE_PAGES='$(PAGES)' \
+		tests/run/integration.sh test_the_whole_guide tests/integration/guide
 .PHONY: guide
 
 lint: ## clang-format, cppcheck, shellcheck, flake8

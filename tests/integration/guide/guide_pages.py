@@ -38,6 +38,7 @@ class Step:
     until: str = ""
     varies: str = ""
     exits: str = "0"
+    presses: str = ""
 
     def typed(self) -> list[str]:
         return re.findall(PROMPT + "(.*)", "\n".join(self.shown), re.MULTILINE)
@@ -99,7 +100,7 @@ class Page:
             assert not line.startswith(("    ", "~~~")) and "```" not in line[1:], f"{path.name}: this would not be run: {line}"
             if line.startswith("<!--"):
                 note = NOTE.fullmatch(line)
-                assert note and note[1] in ("until", "varies", "exits", "meanwhile", "seen"), f"{path.name}: unknown note {line}"
+                assert note and note[1] in ("until", "varies", "exits", "presses", "meanwhile", "seen"), f"{path.name}: unknown note {line}"
                 if note[1] == "meanwhile":
                     self.parts.append(Step("", note[2], []))
                 else:

@@ -18,14 +18,20 @@ WAIT_BOUND_S = 240
 # When the pages are rewritten, an output that still differs so long after its condition was met is taken as the new one.
 SETTLE_S = 15
 COLUMNS = 120
+FULL_SCREEN, NEW_FRAME = b"\x1b[?1049h", b"\x1b[H"
+# A key takes effect in one of the frames that follow it.
+FRAMES_SEEN = 3
 # The pages show these words instead of the values.
 SECRETS = {"TOKEN": r"\bpgr1[a-z0-9]{20,}", "PASSWORD": r"postgresql://\w+:(\w{16,})@"}
 
 
 def screen(data: bytes) -> list[str]:
-    """The lines that remain visible. A carriage return starts to overwrite its line."""
+    """The lines that remain visible. A carriage return starts to overwrite its line.
+    Of a full-screen program, they are the last frame before it was told to quit."""
     lines = []
-    for row in re.sub(r"\x1b\[[0-9;?]*[a-zA-Z]", "", data.decode(errors="replace")).split("\n"):
+    if FULL_SCREEN in data:
+        data = data.split(NEW_FRAME)[:FRAMES_SEEN + 1][-1]
+    for row in re.sub(r"\x1b\[[0-9;?]*[a-zA-Z]|\x1b\(B|\x1b[78]", "", data.decode(errors="replace")).split("\n"):
         line = ""
         for part in row.split("\r"):
             line = part + line[len(part):]
@@ -33,19 +39,22 @@ def screen(data: bytes) -> list[str]:
     return "\n".join(lines).rstrip().splitlines()
 
 
-def on_terminal(argv: list[str], typed: list[str]) -> tuple[int, list[str]]:
-    """Answers each prompt with the next of `typed`. Returns the exit status and the screen."""
+def on_terminal(argv: list[str], typed: list[str], keys: str) -> tuple[int, list[str]]:
+    """Answers each prompt with the next of `typed`. A full-screen program gets the `keys`, and later "q". Returns the exit status and the screen."""
     master, slave = pty.openpty()
     fcntl.ioctl(slave, termios.TIOCSWINSZ, struct.pack("HHHH", 50, COLUMNS, 0, 0))
     process = subprocess.Popen(["setsid", "--ctty", *argv], stdin=slave, stdout=slave, stderr=slave)
     os.close(slave)
     data, answers, deadline = b"", iter(typed), time.monotonic() + COMMAND_BOUND_S
+    presses = [(1, keys), (FRAMES_SEEN + 1, "q")]
     try:
         while select.select([master], [], [], max(0.0, deadline - time.monotonic()))[0]:
             try:
                 data += os.read(master, 65536)
             except OSError:  # The command has closed the terminal.
                 return process.wait(60), screen(data)
+            while presses and FULL_SCREEN in data and data.count(NEW_FRAME) >= presses[0][0]:
+                os.write(master, presses.pop(0)[1].encode())
             if re.search(PROMPT + r"\Z", re.split(r"[\r\n]", data.decode(errors="replace"))[-1]):
                 answer = next(answers, None)
                 assert answer is not None, "the page has no answer to this prompt:\n" + "\n".join(screen(data))
@@ -98,7 +107,8 @@ class Reader:
             if command.startswith("export "):
                 self.site.exports[machine.name] += command + "\n"
             script = self.site.exports[machine.name] + command
-            results.append(on_terminal(machine.inside("bash", "-eo", "pipefail", "-c", script), step.typed()) if command else (0, []))
+            shell = machine.inside("bash", "-eo", "pipefail", "-c", script)
+            results.append(on_terminal(shell, step.typed(), step.presses) if command else (0, []))
         status, lines = max(results, key=lambda result: result[0])
         assert status != 0 or all(step.comparable(lines) == step.comparable(other) for _, other in results), f"the nodes differ: {results}"
         return status, self.without_secrets(lines)

@@ -14,16 +14,21 @@ from collections.abc import Iterator
 from basics.pki import openssl
 from basics.util import BUILD, ROOT, give_to_pg_user, program, wait_until
 from features.backup_rig import fetched
+from guide_old_server import OldServer, sql
 from namespaces.booted import NETWORK, OWN_ADDRESS, BootedMachine, booted_machines
 from namespaces.debian import start_main_cluster
 
 MACHINES = {"node1": 11, "node2": 12, "node3": 13, "app": 50, "other": 60}
 CHAT = "chat.example.org"
-ALIASES = {"db.example.org": NETWORK + ".10", CHAT: OWN_ADDRESS}
+ALIASES = {"db.example.org": NETWORK + ".10", "old.example.org": f"{NETWORK}.{MACHINES['other']}", CHAT: OWN_ADDRESS}
 POSTGRESQL = "/usr/lib/postgresql/15"
 # Debian starts these with their packages.
 SERVICES = {"etcd-server": "etcd", "pgbouncer": "pgbouncer", "prometheus": "prometheus"}
 WRITER = r"""echo 'SELECT txid_current() \watch 0.5' | psql "$DATABASE_URL" -At -v ON_ERROR_STOP=1 >>writer.log 2>&1"""
+# Each transaction has a new connection, with the strings that were deployed last.
+CONNECTING_WRITER = """while . ./deployed.sh && psql "$DATABASE_URL" -Atc 'SELECT txid_current()' >>writer.log 2>&1; do sleep 0.2; done"""
+FORGOTTEN = """(echo "BEGIN; UPDATE orders SET item = item WHERE id = 1;"; sleep infinity) | psql "$DATABASE_URL" """
+BLOCKED = """psql "$DATABASE_URL" -c "UPDATE orders SET item = 'tea' WHERE id = 1" """
 
 
 class Chat(http.server.BaseHTTPRequestHandler):
@@ -64,11 +69,12 @@ def chat_server(work: str, machines: list[BootedMachine]) -> Iterator[list[str]]
 class Site:
     """With `outdated`, the package postgresql is an old minor version at first, so that there is something to update."""
 
-    def __init__(self, machines: dict[str, BootedMachine], messages: list[str], outdated: bool):
+    def __init__(self, machines: dict[str, BootedMachine], messages: list[str], outdated: bool, work: str):
         self.machines, self.messages, self.outdated = machines, messages, outdated
         self.nodes = [machine for name, machine in machines.items() if name.startswith("node")]
         # Each command has a shell of its own, which repeats the earlier commands `export` of its machine.
         self.exports = {name: "" for name in machines}
+        self.old = OldServer(machines["other"], machines["app"], self.nodes, work)
 
     def equivalent(self, machine: BootedMachine, command: str) -> str:
         """Returns the command that is typed instead, or nothing if the equivalent is done."""
@@ -91,6 +97,9 @@ class Site:
         elif words[:2] in (["pgregent", "init"], ["pgregent", "join"]):
             # The nodes share this machine's memory.
             return command + " --memory 1GB"
+        elif "pg_activity" in words:
+            # The other commands have a terminal that cannot move its cursor.
+            return "TERM=xterm " + command
         else:
             assert words[0] not in ("apt", "apt-get", "scp", "ssh"), f"there is no equivalent of {command}"
             return command
@@ -124,21 +133,33 @@ class Site:
 
     def outside(self, what: str) -> list[str]:
         """Makes happen what a note `meanwhile` says, or returns what a note `seen` names."""
-        if what == "the lease is lengthened":
-            self.lengthen_lease()
-        elif what == "node1 loses power":
-            self.lose_first_node()
-        elif what == "node1 gets power again":
-            self.machines["node1"].power_on()
-        elif what == "the application keeps writing":
-            self.start_writer()
-        elif what == "the application has got no error":
-            self.stop_writer()
-        elif what == "the chat is read":
-            self.messages.clear()
-        else:
-            assert what == "the chat", f"there is no equivalent of '{what}'"
+        if what == "the chat":
             return "\n\n".join(self.messages).splitlines()
+        happenings = {
+            "the lease is lengthened": self.lengthen_lease,
+            "node1 loses power": self.lose_first_node,
+            "node1 gets power again": self.machines["node1"].power_on,
+            "the application keeps writing": lambda: self.start_writer(WRITER),
+            "the application keeps connecting": lambda: self.start_writer(CONNECTING_WRITER),
+            "the application gets its new strings": self.deploy_again,
+            "the earlier strings are refused": self.check_earlier_strings,
+            "the application has got no error": self.stop_writer,
+            "the chat is read": self.messages.clear,
+            "a forgotten transaction blocks another": self.block,
+            "the forgotten transaction ends": lambda: self.machines["app"].ok("systemctl", "stop", "forgotten"),
+            "the old server runs": self.old.start,
+            "the old application keeps writing": self.old.start_writer,
+            "the old application is stopped": self.old.stop_writer,
+            "the copy will be held up halfway": self.old.hold_copy,
+            "the leader is lost during the copy": self.old.lose_leader_during_copy,
+            "the leader is lost while the subscription follows": self.old.lose_leader_while_following,
+            "both servers have the same rows in wiki": lambda: self.old.compare("wiki", "wiki"),
+            "both servers have the same rows in crm": lambda: self.old.compare("crm", "crm"),
+            "the old server has got the rows of crm back": lambda: self.old.compare("crm", "crm_back"),
+            "the move is over": self.old.finish,
+        }
+        assert what in happenings, f"there is no equivalent of '{what}'"
+        happenings[what]()
         return []
 
     def lengthen_lease(self) -> None:
@@ -146,13 +167,37 @@ class Site:
         edit = ("pgregentctl", "edit-config", "--force", "-s", "ttl=30", "-s", "retry_timeout=10")
         wait_until(lambda: self.nodes[0].run(*edit).returncode == 0, 120, lambda: self.nodes[0].run(*edit).stderr, every=1)
 
-    def start_writer(self) -> None:
-        """One connection, which commits twice a second. psql exits at the first error."""
+    def start_on_app(self, unit: str, script: str) -> None:
         app = self.machines["app"]
-        app.write("/root/writer.log", "")
-        app.write("/root/writer.sh", self.exports["app"] + WRITER)
-        app.ok("systemd-run", "--unit=writer", "--working-directory=/root", "bash", "writer.sh")
+        app.write(f"/root/{unit}.sh", self.exports["app"] + script)
+        app.ok("systemd-run", "--unit=" + unit, "--working-directory=/root", "bash", unit + ".sh")
+
+    def start_writer(self, script: str) -> None:
+        """The script commits a few times a second, and exits at the first error."""
+        self.machines["app"].write("/root/writer.log", "")
+        self.machines["app"].write("/root/deployed.sh", self.exports["app"])
+        self.start_on_app("writer", script)
         self.wait_commit()
+
+    def deploy_again(self) -> None:
+        app = self.machines["app"]
+        app.write("/root/next.sh", self.exports["app"])
+        app.ok("sh", "-ec", "cp deployed.sh earlier.sh; mv next.sh deployed.sh")
+        # The first of these may have begun with the earlier strings.
+        self.wait_commit()
+        self.wait_commit()
+
+    def check_earlier_strings(self) -> None:
+        for name in ("DATABASE_URL", "DIRECT_URL"):
+            done = self.machines["app"].run("bash", "-c", f'. ./earlier.sh; psql "${name}" -c "SELECT 1"')
+            assert "authentication failed" in done.stderr, done
+
+    def block(self) -> None:
+        for unit, script, state in (("forgotten", FORGOTTEN, "state = 'idle in transaction' AND backend_xid IS NOT NULL"),
+                                    ("blocked", BLOCKED, "wait_event_type = 'Lock'")):
+            self.start_on_app(unit, script)
+            query = "SELECT count(*) FROM pg_stat_activity WHERE usename = 'shop' AND " + state
+            wait_until(lambda: sql(self.nodes[0], "postgres", query) == "1", 120, query, every=0.5)
 
     def wait_commit(self) -> None:
         app = self.machines["app"]
@@ -186,4 +231,4 @@ def site(work: str, outdated: bool) -> Iterator[Site]:
         unpacked = os.path.realpath(ROOT + "/build/debs")
         shared[unpacked] = unpacked
     with booted_machines(work, MACHINES, shared, ALIASES) as machines, chat_server(work, list(machines.values())) as messages:
-        yield Site(machines, messages, outdated)
+        yield Site(machines, messages, outdated, work)

@@ -30,6 +30,13 @@ def for_this_debian(page):
     return page
 
 
+def chosen(pages, names):
+    """Every page builds on the first ones, so those always run."""
+    unknown = set(names) - {page.path.stem for page in pages}
+    assert not unknown, f"PGREGENT_GUIDE_PAGES: docs/guide has no page {', '.join(sorted(unknown))}"
+    return pages[:FIRST_PAGES] + [page for page in pages[FIRST_PAGES:] if not names or page.path.stem in names]
+
+
 @pytest.mark.root
 def test_the_first_pages(work):
     follow(work, map(for_this_debian, guide()[:FIRST_PAGES]), outdated=False, rewrite="")
@@ -39,7 +46,8 @@ def test_the_first_pages(work):
 def test_the_whole_guide(work):
     assert b"output_plugin_libraries" in pathlib.Path(POSTGRESQL, "bin/postgres").read_bytes(), \
         "the guide needs Debian's current minor version of PostgreSQL: run make deps-install-web"
-    follow(work, guide(), outdated=True, rewrite=os.environ.get("PGREGENT_REWRITE_GUIDE", ""))
+    pages = chosen(guide(), os.environ.get("PGREGENT_GUIDE_PAGES", "").split())
+    follow(work, pages, outdated=True, rewrite=os.environ.get("PGREGENT_REWRITE_GUIDE", ""))
 
 
 def test_each_page_has_commands_and_is_written_back_unchanged():
