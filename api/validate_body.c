@@ -9,6 +9,7 @@
 #include "api/snapshot.h"
 #include "common/config/value.h"
 #include "common/core/str.h"
+#include "common/core/text_input.h"
 #include "common/ext/json.h"
 #include "common/model/timestamp.h"
 
@@ -34,7 +35,10 @@ bool validate_object(const char *body, size_t len, bool has_length, bool optiona
 		say(v, 411, "Client must specify Content-Length");
 		return false;
 	}
-	json_t *parsed = json_read(body, len, &err);
+	AUTO(buf) text = BUF_INIT(2 * len + 1);
+	json_t *parsed = text_input_decode(body, len, &text, &err) == ERR_OK
+				 ? json_read(buf_str(&text), text.len, &err)
+				 : NULL;
 	if (!json_is_object(parsed) || (!optional && json_object_size(parsed) == 0)) {
 		say(v, 400, "%s",
 			parsed == NULL		  ? err.text

@@ -8,6 +8,7 @@
 
 #include "common/core/log.h"
 #include "common/core/str.h"
+#include "common/core/text_input.h"
 #include "ctl/cluster_word.h"
 #include "ctl/companions/companions.h"
 #include "ctl/help.h"
@@ -469,6 +470,10 @@ int main(int argc, char **argv)
 		return companion(argc, argv);
 	log_open("", 2, level_of_environment());
 	log_set_sink(write_log);
+	c.as_patronictl = str_starts(prog_name, "patronictl");
+	/* Patroni's scripts may have to name a cluster or a member that ends with a blank. */
+	if (!c.as_patronictl)
+		text_input_trim_arguments(argc, argv, "--delimiter");
 	if (args_read(&global, global_opts, true, argc - 1, argv + 1, &err) != ERR_OK)
 		fail_usage("%s", err.text);
 	argc -= 1 + global.consumed;
@@ -480,7 +485,6 @@ int main(int argc, char **argv)
 	if (argc == 0)
 		fail_usage("Missing command.");
 	c.prog = prog_name;
-	c.as_patronictl = str_starts(prog_name, "patronictl");
 	c.config_path = given(&global, "config-file", "PATRONICTL_CONFIG_FILE");
 	c.dcs_url = given(&global, "dcs-url", "DCS_URL");
 	c.insecure = args_has(&global, "insecure");

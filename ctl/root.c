@@ -1,6 +1,7 @@
 /* See root.h. */
 #include "ctl/root.h"
 
+#include <errno.h>
 #include <limits.h>
 #include <pwd.h>
 #include <stdlib.h>
@@ -12,7 +13,7 @@
 #include "common/ext/json.h"
 
 static struct agent_user agent;
-static bool has_left;
+static bool has_left, has_left_directory;
 
 void root_note_configuration(const char *path, const json_t *tree)
 {
@@ -96,6 +97,13 @@ void root_forget_environment(void)
 	for (size_t i = 0; i < json_array_size(dropped); i++)
 		(void)unsetenv(json_string_value(json_array_get(dropped, i)));
 	/* psql complains of a working directory that it cannot enter, such as /root. */
-	if ((getcwd(dir, sizeof(dir)) == NULL || access(dir, X_OK) < 0) && chdir("/") < 0)
+	has_left_directory = getcwd(dir, sizeof(dir)) == NULL || access(dir, X_OK) < 0;
+	if (has_left_directory && chdir("/") < 0)
 		fail("Could not change to the directory /: %m");
+}
+
+bool root_keeps_file(const char *path, int access_mode)
+{
+	return has_left && ((has_left_directory && path[0] != '/') ||
+				   (access(path, access_mode) < 0 && errno == EACCES));
 }

@@ -15,3 +15,5 @@ bool root_has_started_us(void); /* also after root_leave */
 void root_guard_libpq(const char *const *keys, const char *const *values);
 /* Removes root's variables and working directory, for a program that runs after root_leave. */
 void root_forget_environment(void);
+/* After that: whether the program would miss a file that root means by this path. */
+bool root_keeps_file(const char *path, int access_mode);

@@ -158,13 +158,46 @@ static size_t blank_at_edge(const char *text, size_t len, bool at_end)
 	return 0;
 }
 
+bool text_input_has_blank_edge(const char *text)
+{
+	size_t len = strlen(text);
+	return blank_at_edge(text, len, false) > 0 || blank_at_edge(text, len, true) > 0;
+}
+
 void text_input_trim(char *text)
 {
-	size_t start = 0, end = strlen(text), n;
+	size_t len = strlen(text), start = 0, end = len, n;
 	while ((n = blank_at_edge(text + start, end - start, false)) > 0)
 		start += n;
 	while ((n = blank_at_edge(text + start, end - start, true)) > 0)
 		end -= n;
 	memmove(text, text + start, end - start);
-	text[end - start] = '\0';
+	/* Other users can read a command line beyond a zero byte, so no rest of a secret stays. */
+	memset(text + end - start, 0, len - (end - start));
+}
+
+static bool is_blank(const char *text)
+{
+	for (size_t n; (n = blank_at_edge(text, strlen(text), false)) > 0;)
+		text += n;
+	return *text == '\0';
+}
+
+static void trim_argument(char *word)
+{
+	/* An empty value often means "none" or "all", which a blank one must not become. */
+	if (!is_blank(word))
+		text_input_trim(word);
+}
+
+void text_input_trim_arguments(int argc, char **argv, const char *verbatim)
+{
+	for (int i = 1; i < argc && !str_eq(argv[i - 1], "--"); i++) {
+		char *name_end = argv[i] + strspn(argv[i], "abcdefghijklmnopqrstuvwxyz-");
+		char *equals = str_starts(argv[i], "--") && *name_end == '=' ? name_end : NULL;
+		if (verbatim != NULL && str_starts(argv[i], verbatim))
+			i += equals == NULL;
+		else
+			trim_argument(equals != NULL ? equals + 1 : argv[i]);
+	}
 }

@@ -27,3 +27,7 @@ MUST_USE enum err_code text_input_line(
 MUST_USE enum err_code text_input_value(FILE *file, char *out, size_t out_len, struct err *err);
 /* Removes blanks and line ends from both ends, also the invisible ones that a paste brings. */
 void text_input_trim(char *text);
+bool text_input_has_blank_edge(const char *text);
+/* Trims each argument before "--", as a script with Windows' line ends or "$(cat FILE)" needs it.
+ * The value of the option `verbatim`, which may be NULL, stays as it is. */
+void text_input_trim_arguments(int argc, char **argv, const char *verbatim);

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "common/core/str.h"
+#include "common/core/text_input.h"
 #include "common/ext/json.h"
 #include "ctl/companions/aws.h"
 
@@ -134,9 +135,13 @@ static bool from_file(struct aws_login *l)
 	FILE *f = fopen(path, "re");
 	if (f == NULL)
 		return false;
-	char text[FILE_MAX];
-	text[fread(text, 1, sizeof(text) - 1, f)] = '\0';
+	AUTO(buf) decoded = BUF_INIT(FILE_MAX);
+	struct err err = ERR_INIT;
+	enum err_code rc = text_input_read(f, &decoded, &err);
 	(void)fclose(f);
+	if (rc != ERR_OK)
+		return false;
+	const char *text = buf_str(&decoded);
 	if (profile == NULL)
 		profile = "default";
 	if (!aws_ini_value(text, profile, "aws_session_token", l->session, sizeof(l->session)))

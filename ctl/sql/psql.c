@@ -19,25 +19,40 @@ struct session {
 	const char *database, *user; /* NULL = the default */
 };
 
+/* psql would report that the file does not exist, or use one of that name in "/". */
+static void check_file(int letter, const char *path)
+{
+	if (letter == 'f' && !str_eq(path, "-") && root_keeps_file(path, R_OK))
+		fail("psql runs as the agent's user, who cannot read %s. Give the file as input: "
+		     "pgregentctl psql <FILE",
+			path);
+	if ((letter == 'L' || (letter == 'o' && path[0] != '|')) && root_keeps_file(path, W_OK))
+		fail("psql runs as the agent's user, who cannot write %s. Redirect the output: "
+		     "pgregentctl psql >FILE",
+			path);
+}
+
 /* psql's own arguments take precedence over ours. The options are those that have a value. */
 static struct session read_session(const struct args *a)
 {
-	static const char *const with_value[] = { "command", "file", "field-separator", "host",
-		"log-file", "output", "port", "pset", "record-separator", "table-attr", "set",
-		"variable" };
+	static const char *const with_value[] = { "command", "field-separator", "host", "port",
+		"pset", "record-separator", "table-attr", "set", "variable" };
 	static char *words[ARGV_MAX] = { "psql" };
-	struct option options[ARRAY_LEN(with_value) + 3] = { { "dbname", 1, NULL, 'd' },
-		{ "username", 1, NULL, 'U' } };
+	struct option options[ARRAY_LEN(with_value) + 6] = { { "dbname", 1, NULL, 'd' },
+		{ "username", 1, NULL, 'U' }, { "file", 1, NULL, 'f' }, { "output", 1, NULL, 'o' },
+		{ "log-file", 1, NULL, 'L' } };
 	struct session s = { NULL, NULL };
 	int count = 1;
 	for (unsigned i = 0; i < ARRAY_LEN(with_value); i++)
-		options[2 + i] = (struct option){ with_value[i], 1, NULL, 'c' };
+		options[5 + i] = (struct option){ with_value[i], 1, NULL, 'c' };
 	for (unsigned i = a->word_count - a->words_after_dashes; i < a->word_count; i++)
 		words[count++] = (char *)a->words[i];
+	optind = 0;
 	for (int letter; (letter = getopt_long(count, words, ":c:d:f:F:h:L:o:p:P:R:T:U:v:", options,
 				  NULL)) != -1;) {
 		s.database = letter == 'd' ? optarg : s.database;
 		s.user = letter == 'U' ? optarg : s.user;
+		check_file(letter, optarg);
 	}
 	if (s.database == NULL && optind < count)
 		s.database = words[optind++];
@@ -103,6 +118,7 @@ static void export_copy(struct ctl *c, const struct args *a, const struct view *
 	struct session s = read_session(a);
 	AUTO(copy_login) copy = copy_login_open(c, v, args_value(a, "member"), s.database);
 	root_forget_environment();
+	s = read_session(a); /* Only now does it show which files psql can use. */
 	s.database = copy.database;
 	s.user = s.user != NULL ? s.user : copy.owner;
 	copy_login_admit(&copy, copy.owner);

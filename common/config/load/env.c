@@ -2,6 +2,7 @@
 #include "common/config/load/env.h"
 
 #include <ctype.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "common/config/value.h"
@@ -9,6 +10,7 @@
 #include "common/core/limits.h"
 #include "common/core/log.h"
 #include "common/core/str.h"
+#include "common/core/text_input.h"
 #include "common/ext/json.h"
 #include "common/ext/yaml.h"
 
@@ -310,6 +312,32 @@ static bool split(const char *entry, char *name, size_t name_len, const char **o
 	return true;
 }
 
+/* Patroni keeps the blanks of a name, a password or a directory. Without them, a member would join
+ * another cluster than the rest, or find no data. */
+static bool keeps_blanks(const char *name)
+{
+	static const char *const endings[] = { "NAME", "NAMESPACE", "SCOPE", "PASSWORD", "_DIR",
+		"DATABASE", "LABEL", "LABEL_VALUE", "FORMAT", "FMT" };
+	for (unsigned i = 0; i < ARRAY_LEN(endings); i++) {
+		if (str_ends(name, endings[i]))
+			return true;
+	}
+	return false;
+}
+
+/* Blanks and carriage returns come from a file of variables, or from a Secret. NULL = no memory. */
+static char *value_new(const char *name, const char *given)
+{
+	char *value = strdup(given);
+	if (value == NULL || keeps_blanks(name))
+		return value;
+	text_input_trim(value);
+	/* YAML of several lines needs the indentation of its first line. */
+	if (strchr(value, '\n') != NULL)
+		memcpy(value, given, strlen(given));
+	return value;
+}
+
 static const char *const etcd_users[][3] = { { "ETCD_USERNAME", "etcd", "username" },
 	{ "ETCD_PASSWORD", "etcd", "password" }, { "ETCD3_USERNAME", "etcd3", "username" },
 	{ "ETCD3_PASSWORD", "etcd3", "password" } };
@@ -331,6 +359,12 @@ void env_note_unused(char **environ_block, const json_t *tree, struct buf *notes
 	for (char **e = environ_block; *e != NULL; e++) {
 		if (!split(*e, name, sizeof(name), &value) || value[0] == '\0')
 			continue;
+		if (keeps_blanks(name) && !str_ends(name, "FORMAT") && !str_ends(name, "FMT") &&
+			text_input_has_blank_edge(value) && env_is_setting(*e))
+			buf_addf(notes,
+				"PATRONI_%s begins or ends with a blank, a line end or a byte "
+				"order mark, which counts as part of the value\n",
+				name);
 		for (unsigned i = 0; i < ARRAY_LEN(etcd_users); i++) {
 			const char *section = etcd_users[i][1];
 			if (str_eq(name, etcd_users[i][0]) &&
@@ -345,8 +379,11 @@ void env_note_unused(char **environ_block, const json_t *tree, struct buf *notes
 	}
 }
 
-void env_set_store(json_t *tree, const char *name, const char *value, bool users)
+void env_set_store(json_t *tree, const char *name, const char *given, bool users)
 {
+	AUTO_FREE char *value = value_new(name, given);
+	if (value == NULL)
+		return;
 	if (users)
 		set_etcd_user(tree, name, value);
 	else
@@ -357,11 +394,14 @@ json_t *env_tree(char **environ_block)
 {
 	json_t *tree = json_object();
 	char name[LIMIT_NAME];
-	const char *value;
+	const char *given;
 	/* Old spellings see the new ones; the users of etcd see its section. */
 	for (int pass = 0; pass < 3; pass++) {
 		for (char **e = environ_block; *e != NULL; e++) {
-			if (!split(*e, name, sizeof(name), &value))
+			if (!split(*e, name, sizeof(name), &given))
+				continue;
+			AUTO_FREE char *value = value_new(name, given);
+			if (value == NULL)
 				continue;
 			if (pass == 2)
 				set_etcd_user(tree, name, value);

@@ -385,6 +385,11 @@ def test_aws_tags(work, mock):
     with open(f"{work}/credentials", "w") as f:
         f.write(f"[default]\naws_access_key_id = other\n[p1]\naws_access_key_id = AKIAENV\naws_secret_access_key = {SECRET}\n")
     assert aws(work, a, *call, AWS_SHARED_CREDENTIALS_FILE=f"{work}/credentials", AWS_PROFILE="p1")[0] == 0 and len(a.tags) == 2
+    with open(f"{work}/credentials", "w", encoding="utf-16") as f:
+        f.write(f"[default]\r\naws_access_key_id = AKIAENV \r\naws_secret_access_key = {SECRET}\r\n")
+    a.metadata.seen.clear()
+    assert aws(work, a, *call, AWS_SHARED_CREDENTIALS_FILE=f"{work}/credentials")[0] == 0 and len(a.tags) == 3
+    assert "security-credentials" not in str(a.metadata.seen)
 
 
 def test_aws_not_there(work, mock):

@@ -25,6 +25,28 @@ def fed(machine, data, *argv):
     return (done.stdout + done.stderr).decode(errors="replace")
 
 
+def check_arguments(node, expect):
+    for number, form in enumerate(("{} ", "{}\r", "\ufeff{}\r")):
+        def said(*argv):
+            return fed(node, b"", *argv[:-1], form.format(argv[-1]))
+        expect(f"a command as {form!r}", "node1", said("pgregentctl", "list"))
+        expect(f"a member as {form!r}", "\n42\n", said("pgregentctl", "query", "-c", "SELECT 42", "--member", "node1"))
+        expect(f"a rule as {form!r}", "Configuration changed",
+               said("pgregentctl", "edit-config", "--force", "--add-hba", f"hostssl a a 10.0.{number}.0/24 scram-sha-256"))
+        expect(f"an application as {form!r}", f"Created the role app{number} and", said("pgregentctl", "create-app", f"app{number}"))
+        expect(f"a format as {form!r}", '"node1"', said("pgregent", "nodes", "--format", "json"))
+    expect("a delimiter", "1\t2", fed(node, b"", "pgregentctl", "query", "-c", "SELECT 1, 2", "--delimiter", "\t"))
+
+
+def check_roots_files(node, expect):
+    node.ok("sh", "-ec", "mkdir -m 700 /etc/private; mkdir -m 755 /etc/public; echo 'SELECT 6 * 7' | tee /etc/private/a.sql >/etc/public/a.sql")
+    for directory, words, wanted in (("private", "-f a.sql", "cannot read a.sql. Give the file as input"),
+                                     ("public", "--file=/etc/private/a.sql", "cannot read /etc/private/a.sql"),
+                                     ("private", "-c 'SELECT 1' -o tmp/out", "cannot write tmp/out"),
+                                     ("private", "-f /etc/public/a.sql", "42"), ("public", "-f a.sql", "42"), ("private", "-f - <a.sql", "42")):
+        expect(f"psql {words} in {directory}", wanted, fed(node, b"", "sh", "-c", f"cd /etc/{directory}; pgregentctl psql -- {words}"))
+
+
 def test_files_and_standard_input(work):
     openssl("req", "-x509", "-config", "/dev/null", "-newkey", "rsa:2048", "-nodes", "-days", "2", "-subj", "/CN=db",
             "-addext", "subjectAltName=IP:10.78.0.9", "-keyout", work + "/db.key", "-out", work + "/db.crt")
@@ -62,4 +84,6 @@ def test_files_and_standard_input(work):
                 expect(f"an answer with {form}", "Configuration changed", said)
         for argv in (("pgregentctl", "query", "-f", "-"), ("pgregent", "set", "--notify", "-")):
             expect(f"{argv} with UTF-32", "UTF-32: save it as UTF-8", fed(node, "SELECT 1\n".encode("utf-32"), *argv))
+        check_arguments(node, expect)
+        check_roots_files(node, expect)
         assert not wrong, "\n".join(wrong)

@@ -279,7 +279,8 @@ static void test_object(void **state)
 	} rows[] = { { "{\"a\":1}", true, false, 0 }, { "{\"a\":1}", false, false, 411 },
 		{ "{}", true, false, 400 }, { "{}", true, true, 0 }, { "", true, true, 0 },
 		{ "", true, false, 400 }, { "", false, true, 0 }, { "[1]", true, true, 400 },
-		{ "{", true, true, 400 }, { "{} x", true, true, 400 } };
+		{ "{", true, true, 400 }, { "{} x", true, true, 400 },
+		{ "\xef\xbb\xbf{\"a\":1} \r\n", true, false, 0 } };
 	(void)state;
 	for (unsigned i = 0; i < ARRAY_LEN(rows); i++) {
 		json_t *out = NULL;

@@ -147,6 +147,36 @@ static void test_variables_together(void **state)
 	assert_string_equal(json_path_str(tree, "log.level"), "ERROR");
 }
 
+static void test_variables_with_blanks(void **state)
+{
+	static const char *const rows[][2] = {
+		{ "PATRONI_ETCD3_HOST=\xef\xbb\xbfh:1 \r", "{etcd3: {host: 'h:1'}}" },
+		{ "PATRONI_CTL_INSECURE=true\n", "{ctl: {insecure: true}}" },
+		{ "PATRONI_REWIND_SSLMODE=require\r",
+			"{postgresql: {authentication: {rewind: {sslmode: require}}}}" },
+		{ "PATRONI_SCOPE=s ", "{scope: 's '}" },
+		{ "PATRONI_CTL_PASSWORD=p ", "{ctl: {authentication: {password: 'p '}}}" },
+		{ "PATRONI_POSTGRESQL_DATA_DIR=/d ", "{postgresql: {data_dir: '/d '}}" },
+		{ "PATRONI_ETCD3_HOSTS=  - a\n  - b\n", "{etcd3: {hosts: [a, b]}}" },
+	};
+	(void)state;
+	for (unsigned i = 0; i < ARRAY_LEN(rows); i++) {
+		struct err err = ERR_INIT;
+		json_auto_t *tree = env_tree((char *[]){ (char *)rows[i][0], NULL });
+		json_auto_t *want = yaml_read(rows[i][1], strlen(rows[i][1]), &err);
+		if (!json_equal(tree, want))
+			fail_msg("%s: %s", rows[i][0], json_dumps(tree, 0));
+	}
+
+	AUTO(buf) notes = BUF_INIT(1000);
+	char *padded[] = { "PATRONI_SUPERUSER_PASSWORD=secret\n", "PATRONI_LOG_LEVEL=INFO\r",
+		"PATRONI_NAME=a b", "PATRONI_SCRIPTS_NAME=x ", NULL };
+	env_note_unused(padded, NULL, &notes);
+	assert_string_equal(buf_str(&notes), "PATRONI_SUPERUSER_PASSWORD begins or ends with a "
+					     "blank, a line end or a byte order "
+					     "mark, which counts as part of the value\n");
+}
+
 static void test_directory(void **state)
 {
 	(void)state;
@@ -449,6 +479,7 @@ int main(void)
 		cmocka_unit_test(test_variables),
 		cmocka_unit_test(test_certificates),
 		cmocka_unit_test(test_variables_together),
+		cmocka_unit_test(test_variables_with_blanks),
 		cmocka_unit_test(test_variables_of_scripts),
 		cmocka_unit_test(test_directory),
 		cmocka_unit_test(test_sources),

@@ -62,9 +62,31 @@ static void test_a_value_loses_the_blanks_around_it(void **state)
 	}
 }
 
+static void test_arguments(void **state)
+{
+	static const char *const rows[][2] = { { "program ", "program " }, { "list\r", "list" },
+		{ "--to=\xef\xbb\xbf"
+		  "18 ",
+			"--to=18" },
+		{ "-- a= b ", "-- a= b" }, { "\r", "\r" }, { "--to=\r", "--to=\r" },
+		{ "--raw", "--raw" }, { ", ", ", " }, { "--raw=, ", "--raw=, " },
+		{ "--force\r", "--force" }, { "--", "--" }, { "x ", "x " } };
+	char words[ARRAY_LEN(rows)][16], *argv[ARRAY_LEN(rows)];
+	(void)state;
+	for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
+		assert_true(str_copy(words[i], sizeof(words[i]), rows[i][0]));
+		argv[i] = words[i];
+	}
+	text_input_trim_arguments(ARRAY_LEN(rows), argv, "--raw");
+	for (size_t i = 0; i < ARRAY_LEN(rows); i++)
+		assert_string_equal(argv[i], rows[i][1]);
+	assert_memory_equal(argv[2], "--to=18\0\0\0\0", 11);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = { cmocka_unit_test(test_lines),
+		cmocka_unit_test(test_arguments),
 		cmocka_unit_test(test_a_value_loses_the_blanks_around_it) };
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

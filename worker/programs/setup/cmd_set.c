@@ -5,6 +5,7 @@
 
 #include "common/config/show.h"
 #include "common/core/str.h"
+#include "common/core/text_input.h"
 #include "common/core/wait.h"
 #include "common/ext/json.h"
 #include "common/ext/yaml.h"
@@ -130,8 +131,11 @@ static enum err_code take_word(
 			"%s is a secret, and other users can read a command line: give it in the "
 			"file of --backup",
 			key);
-	json_t *value =
-		str_among(key, local_text_keys) ? json_string(equals + 1) : yaml_scalar(equals + 1);
+	AUTO_FREE char *text = strdup(equals + 1);
+	if (text == NULL)
+		return err_set(err, ERR_NOMEM, 0, "out of memory");
+	text_input_trim(text);
+	json_t *value = str_among(key, local_text_keys) ? json_string(text) : yaml_scalar(text);
 	if (json_object_set_new(parent, key, value) < 0)
 		return err_set(err, ERR_INVAL, 0, "the key and the value must be UTF-8");
 	return ERR_OK;

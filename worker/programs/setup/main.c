@@ -7,6 +7,7 @@
 
 #include "common/config/load/local.h"
 #include "common/core/str.h"
+#include "common/core/text_input.h"
 #include "common/model/operations.h"
 #include "worker/programs/etcd/managed/private_files.h"
 #include "worker/programs/setup/setup.h"
@@ -88,6 +89,7 @@ int main(int argc, char **argv)
 	find_pgregent(argv[0], setup.program);
 	if (argc > 1 && is_configuration(argv[1]))
 		return run_agent(&setup, argv);
+	text_input_trim_arguments(argc, argv, NULL);
 	int status = options_read(&setup.o, argc, argv, &err) == ERR_OK ? 0 : 2;
 	if (status == 0 && setup.o.help) {
 		options_print_help(setup.o.command);
