@@ -61,6 +61,10 @@
 	{                                                                                          \
 		0, "scheduled", NULL, true, NULL, "When to do it: an ISO 8601 timestamp, or now"   \
 	}
+#define SLOT_LOSS                                                                                  \
+	{                                                                                          \
+		0, "allow-slot-loss", NULL, false, NULL, "Proceed even if a logical slot is lost"  \
+	}
 #define END                                                                                        \
 	{                                                                                          \
 		0, NULL, NULL, false, NULL, NULL                                                   \
@@ -107,10 +111,8 @@ static const struct opt dsn_opts[] = { GROUP, ROLE, JSON_FORMAT,
 	{ 'm', "member", NULL, true, NULL, "Name of the member" }, HELP, END };
 static const struct opt switchover_opts[] = { GROUP, FORCE,
 	{ 0, "leader", "primary", true, NULL, "The name of the current leader" },
-	{ 0, "candidate", NULL, true, NULL, "The name of the candidate" },
-	{ 0, "allow-slot-loss", NULL, false, NULL,
-		"Proceed even if the candidate lacks a logical slot" },
-	TERMINATE, SCHED, HELP, END };
+	{ 0, "candidate", NULL, true, NULL, "The name of the candidate" }, SLOT_LOSS, TERMINATE,
+	SCHED, HELP, END };
 static const struct opt failover_opts[] = { GROUP, FORCE,
 	{ 0, "candidate", NULL, true, NULL, "The name of the candidate" }, HELP, END };
 static const struct opt restart_opts[] = { GROUP, FORCE, ROLE,
@@ -124,7 +126,7 @@ static const struct opt restart_opts[] = { GROUP, FORCE, ROLE,
 		"With --rolling: even if a synchronous standby has no substitute" },
 	{ 0, "step-timeout", NULL, true, NULL,
 		"With --rolling: limit for each wait, default 10min" },
-	TERMINATE, HELP, END };
+	SLOT_LOSS, TERMINATE, HELP, END };
 static const struct opt member_opts[] = { GROUP, FORCE, ROLE, HELP, END };
 static const struct opt reinit_opts[] = { GROUP, FORCE,
 	{ 0, "from-leader", NULL, false, NULL, "Take the base backup from the leader" },
@@ -151,7 +153,7 @@ static const struct opt create_app_opts[] = { { 'd', "database", NULL, true, NUL
 	{ 0, "driver", NULL, true, "libpq|jdbc|pgx|npgsql|node-postgres",
 		"Print the strings of this driver" },
 	JSON_FORMAT, HELP, END };
-static const struct opt demote_opts[] = { GROUP, FORCE,
+static const struct opt demote_opts[] = { GROUP, FORCE, SLOT_LOSS,
 	{ 0, "host", NULL, true, NULL, "Address of the remote node" },
 	{ 0, "port", NULL, true, NULL, "Port of the remote node" },
 	{ 0, "restore-command", NULL, true, NULL, "Command to restore WAL of the remote primary" },
@@ -161,7 +163,7 @@ static const struct opt demote_opts[] = { GROUP, FORCE,
 static const struct opt upgrade_opts[] = {
 	{ 0, "all", NULL, false, NULL, "Upgrade every agent on this node" }, HELP, END
 };
-static const struct opt pg_upgrade_opts[] = { FORCE, JSON_FORMAT, TERMINATE,
+static const struct opt pg_upgrade_opts[] = { FORCE, JSON_FORMAT, TERMINATE, SLOT_LOSS,
 	{ 0, "to", NULL, true, NULL, "The new major version" },
 	{ 0, "check", NULL, false, NULL, "Only check, and predict the pause" },
 	{ 0, "keep", NULL, true, NULL, "Replica that stays on the old version, or none" },
@@ -179,7 +181,7 @@ static const struct opt backup_opts[] = {
 	{ 'f', "format", NULL, true, "pretty|json", "For list: output format" },
 	{ 0, "force", NULL, false, NULL, "For new-repository and set-aside: do not ask" }, HELP, END
 };
-static const struct opt restore_opts[] = { FORCE, JSON_FORMAT,
+static const struct opt restore_opts[] = { FORCE, JSON_FORMAT, SLOT_LOSS,
 	{ 0, "to", NULL, true, NULL, "The target: a time, an LSN, a backup's label, or latest" },
 	{ 0, "timeline", NULL, true, NULL, "The timeline of the target, if not the usual one" },
 	{ 0, "copy", NULL, false, NULL, "Leave the cluster as it is, and start a temporary copy" },
@@ -214,7 +216,7 @@ static const struct opt doctor_opts[] = { GROUP, JSON_FORMAT, HELP, END };
 static const struct opt test_notify_opts[] = { JSON_FORMAT, HELP, END };
 static const struct opt report_opts[] = { GROUP,
 	{ 'o', "output", NULL, true, NULL, "Name of the archive; it must not exist" }, HELP, END };
-static const struct opt promote_opts[] = { GROUP, FORCE, HELP, END };
+static const struct opt promote_opts[] = { GROUP, FORCE, SLOT_LOSS, HELP, END };
 
 #define HEADING(text)                                                                              \
 	{                                                                                          \

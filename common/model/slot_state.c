@@ -11,7 +11,10 @@ static const struct {
 	[SLOT_UNREPORTED] = { "unknown", "the member has not reported it yet" },
 	[SLOT_FAILOVER] = { "failover", "the member has not reported it as a standby yet" },
 	[SLOT_PERMANENT] = { "permanent", "the member has not reported it as a standby yet" },
+	[SLOT_LOCAL] = { "local", "the member has not reported it as a standby yet" },
+	[SLOT_UNREAD] = { "unread", "the member has not reported it as a standby yet" },
 	[SLOT_READY] = { "ready", NULL },
+	[SLOT_UNDECLARED] = { "undeclared", "it is not declared under slots, so it is not copied" },
 	[SLOT_NOT_SYNCED] = { "not_synced", "PostgreSQL has not synchronized it" },
 	[SLOT_NOT_COPIED] = { "not_copied", "it has not been copied from the primary" },
 	[SLOT_LEFT_OVER] = { "left_over", "the slot of that name is not a copy of the primary's" },
@@ -38,10 +41,14 @@ const char *slot_state_reason(enum slot_state state)
 	return states[state].reason;
 }
 
-const char *slot_lack(const struct member *m, const char *slot)
+const char *slot_lack(const struct member *m, const char *slot, enum slot_state kind)
 {
-	if (!m->slots_reported)
-		return NULL;
 	const struct slot_report *report = BY_NAME_FIND(m->slots, m->slot_count, slot);
-	return slot_state_reason(report != NULL ? report->state : SLOT_UNREPORTED);
+	if (kind == SLOT_UNREAD)
+		return NULL;
+	if (report != NULL)
+		return slot_state_reason(report->state);
+	if (kind == SLOT_LOCAL)
+		return slot_state_reason(SLOT_UNDECLARED);
+	return m->slots_reported ? slot_state_reason(SLOT_UNREPORTED) : NULL;
 }

@@ -1,4 +1,4 @@
-/* What members report about the logical slots that are meant to survive a change of leader. The
+/* What members report about the logical slots that a change of leader could lose. The
  * primary lists them in its member key (logical_slots), and each standby reports the state of its
  * copies (slot_copies). Patroni members report nothing. No I/O. */
 #pragma once
@@ -13,8 +13,11 @@ enum slot_state {
 	/* on the primary */
 	SLOT_FAILOVER,	/* PostgreSQL synchronizes it */
 	SLOT_PERMANENT, /* listed under `slots`; the agent copies it */
+	SLOT_LOCAL,	/* neither, so it exists only there unless an extension copies it */
+	SLOT_UNREAD,	/* local too, but no switchover is refused for it (X326) */
 	/* on a standby */
 	SLOT_READY,
+	SLOT_UNDECLARED,
 	SLOT_NOT_SYNCED,
 	SLOT_NOT_COPIED,
 	SLOT_LEFT_OVER,
@@ -32,8 +35,9 @@ const char *slot_state_word(enum slot_state state);   /* as it is stored */
 enum slot_state slot_state_of_word(const char *word); /* an unknown word is SLOT_UNREPORTED */
 /* Why a copy in this state cannot be used after a promotion; NULL for SLOT_READY. */
 const char *slot_state_reason(enum slot_state state);
-/* The same for a member's copy of one slot. Also NULL for a member that reports no slots at all. */
-const char *slot_lack(const struct member *m, const char *slot);
+/* The same for a member's copy of a slot that is `kind` on the primary. A member that reports no
+ * slots at all, such as one that runs Patroni, lacks only those of the kind SLOT_LOCAL. */
+const char *slot_lack(const struct member *m, const char *slot, enum slot_state kind);
 
 /* Takes the member, the slot and the reason. */
 #define SLOT_LACK_FORMAT "%s has no usable copy of logical slot %s: %s"

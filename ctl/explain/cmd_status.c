@@ -229,7 +229,8 @@ static void print_slots(const json_t *leader)
 		const json_t *slot = json_array_get(slots, largest);
 		buf_reset(&text);
 		buf_addf(&text, "%s (%s, %s) retains ", member_str(slot, "name"),
-			member_str(slot, "type"),
+			str_eq(member_str(slot, "kind"), "placeholder") ? "placeholder"
+									: member_str(slot, "type"),
 			json_is_true(json_object_get(slot, "invalid"))	? "invalid"
 			: json_is_true(json_object_get(slot, "active")) ? "active"
 									: "inactive");

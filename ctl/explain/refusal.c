@@ -247,12 +247,26 @@ static void explain_candidate(
 		print_why(c, member_str(m, "name"));
 }
 
+/* The leader's conditions have the command that keeps each slot, with its database and plugin. */
+static void explain_slots(struct ctl *c, const struct refusal *r)
+{
+	json_auto_t *status = fetch(c, r->member, "/pgregent/status", "members");
+	const char *name = json_path_str(status, "observer");
+	const json_t *conditions = json_object_get(status_member(status, name), "conditions");
+	for (size_t i = 0; name != NULL && i < json_array_size(conditions); i++) {
+		if (str_eq(member_str(json_array_get(conditions, i), "name"), "slot_not_permanent"))
+			print_entry(name, json_array_get(conditions, i));
+	}
+}
+
 void refusal_explain_handover(struct ctl *c, const struct refusal *r, const char *candidate)
 {
-	/* The response on logical slots or on a transaction has the reason and the option already.
-	 */
-	if (has_no_other_reason(r->answer) || r->answer->code == REPLY_SLOT_WOULD_BE_LOST ||
-		r->answer->code == REPLY_LONG_TRANSACTION)
+	if (r->answer->code == REPLY_SLOT_WOULD_BE_LOST) {
+		explain_slots(c, r);
+		return;
+	}
+	/* The response on a transaction has the reason and the option already. */
+	if (has_no_other_reason(r->answer) || r->answer->code == REPLY_LONG_TRANSACTION)
 		return;
 	json_auto_t *status = fetch(c, r->member, "/pgregent/status", "members");
 	const char *name = json_path_str(status, "observer");

@@ -29,7 +29,8 @@
 
 static void check_options(const struct args *a)
 {
-	static const char *const own[] = { "all", "step-timeout", "allow-fewer-standbys" };
+	static const char *const own[] = { "all", "step-timeout", "allow-fewer-standbys",
+		"allow-slot-loss" };
 	static const char *const conflicts[][2] = { { "rolling", "scheduled" },
 		{ "rolling", "any" }, { "all", "pending" }, { "all", "pg-version" },
 		{ "pending", "pg-version" } };
@@ -58,6 +59,7 @@ static void take_options(struct rolling_run *r, const struct args *a)
 	r->options.all = args_has(a, "all");
 	r->options.only_pending = args_has(a, "pending");
 	r->options.allow_fewer_standbys = args_has(a, "allow-fewer-standbys");
+	r->options.allow_slot_loss = args_has(a, "allow-slot-loss");
 }
 
 /* The last number tells apart two containers with the same host name and pid. */
@@ -153,6 +155,13 @@ static void print_notes(const struct rolling_run *r)
 			"%s accepts no connections while it restarts. There is no switchover, "
 			"because %s.",
 			c->leader, r->plan.in_place_reason);
+	for (unsigned i = 0; i < r->plan.count && r->options.allow_slot_loss; i++) {
+		const struct rolling_member *m = &c->members[r->plan.steps[i].member];
+		if (r->plan.steps[i].kind == STEP_SWITCHOVER && m->only_here[0] != '\0')
+			print_line("Note:",
+				"The switchover loses these logical replication slots: %s.",
+				m->only_here);
+	}
 	for (unsigned i = 0; i < c->count && !r->options.only_pending; i++) {
 		const struct rolling_member *m = &c->members[i];
 		if (!rolling_is_selected(&r->options, m->name))

@@ -396,6 +396,15 @@ static void add_leader(const struct rolling_cluster *c, const struct rolling_opt
 	if (p->in_place_reason != NULL)
 		return;
 	ask_table(c, o, CMD_ROLLING_SWITCHOVER, NULL, p);
+	if (leader->only_here[0] != '\0' && !o->allow_slot_loss)
+		refuse(p,
+			"To keep a slot, declare it under slots: pgregentctl status shows the "
+			"command. "
+			"Or accept the loss with --allow-slot-loss.",
+			"the switchover would lose the logical replication slots that exist only "
+			"on %s: "
+			"%s",
+			leader->name, leader->only_here);
 	if (next == NULL)
 		refuse(p,
 			"Repair a replica or restart it too. Without --rolling, the leader "

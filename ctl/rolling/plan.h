@@ -21,6 +21,7 @@ struct rolling_member {
 	char start_time[48];	  /* of the postmaster */
 	char pending[256];	  /* the settings that wait for a restart; "" = none */
 	char start_obstacle[512]; /* why PostgreSQL would not start again; "" = nothing known */
+	char only_here[256];	  /* the logical slots that a switchover would lose; "" = none */
 	bool reports;		  /* false for Patroni and for earlier releases of pgregent */
 	bool running, streaming, busy, reloading, replay_paused;
 	bool needs_repair; /* it reports a cause of not streaming that a restart does not remove */
@@ -48,7 +49,7 @@ struct rolling_cluster {
 };
 
 struct rolling_options {
-	bool all, only_pending, allow_fewer_standbys;
+	bool all, only_pending, allow_fewer_standbys, allow_slot_loss;
 	const char *run;    /* the name of this one */
 	int32_t older_than; /* --pg-version; 0 = not given */
 	const char *selected[LIMIT_MEMBERS];

@@ -303,6 +303,8 @@ static bool request_switchover(struct rolling_run *r, const struct rolling_membe
 	struct refusal refusal = { .member = address, .asked_ms = clock_boot_ms(), .answer = &a };
 	if (r->terminates)
 		json_object_set_new(body, "terminate_transactions", json_true());
+	if (r->options.allow_slot_loss)
+		json_object_set_new(body, "allow_slot_loss", json_true());
 	printf("  switching over to %s\n", next->name);
 	(void)fflush(stdout);
 	bool ok = post_and_wait(r, address, "/switchover", body, &a);

@@ -77,6 +77,25 @@ static void read_pending(const json_t *own, struct rolling_member *m)
 	SET_TEXT(m->pending, text.len > 0 ? buf_str(&text) : "changed settings");
 }
 
+static void read_slots(const json_t *slots, struct rolling_member *m)
+{
+	AUTO(buf) text = BUF_INIT(sizeof(m->only_here));
+	size_t left_out = 0;
+	for (size_t i = 0; i < json_array_size(slots); i++) {
+		const json_t *slot = json_array_get(slots, i);
+		if (!json_is_true(json_object_get(slot, "only_here")))
+			continue;
+		if (text.len + 2 * (size_t)LIMIT_SLOT_NAME > sizeof(m->only_here))
+			left_out++;
+		else
+			buf_addf(&text, "%s%.63s", text.len > 0 ? ", " : "",
+				member_str(slot, "name"));
+	}
+	if (left_out > 0)
+		buf_addf(&text, " and %zu more", left_out);
+	SET_TEXT(m->only_here, buf_str(&text));
+}
+
 static void read_status(const json_t *entry, struct rolling_member *m)
 {
 	static const char *const repairs[] = { "wal_removed", "data_damaged", "diverged",
@@ -90,6 +109,7 @@ static void read_status(const json_t *entry, struct rolling_member *m)
 	m->delayed = json_is_true(json_object_get(entry, "replay_delayed"));
 	m->synchronous = str_ends(member_str(entry, "role"), "_standby");
 	m->lacks_slot = condition_named(entry, "slot_copy_unusable") != NULL;
+	read_slots(json_object_get(entry, "slots"), m);
 	for (unsigned i = 0; i < ARRAY_LEN(repairs); i++)
 		m->needs_repair |= condition_named(entry, repairs[i]) != NULL;
 	m->failover_priority = json_path_int(entry, "failover_priority");

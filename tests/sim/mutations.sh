@@ -248,6 +248,8 @@ operations: an upgrade starts the primary that a restore has stopped | worker/ha
 operations: a step of the previous worker is not waited for | worker/ha/cluster_ops/driver.c | s->v->proc == PG_PROC_FENCING || s->v->orphan_job) | s->v->proc == PG_PROC_FENCING)
 operations: the outcomes of an earlier attempt count | worker/ha/cluster_ops/tracker.c | if (change == OP_NEW_ATTEMPT || t->kind | if (t->kind
 ~ slots: a slot is dropped on an incomplete list (X220) | worker/ha/slots/slot_drop.c | e->sql->slots_omitted > 0 | false
+~ slots: an undeclared slot holds an emergency switchover (X325) | worker/ha/switchover/candidate_slots.c | (is_emergency(s) || | ((false && is_emergency(s)) ||
+~ slots: an unused slot holds a switchover (X326) | worker/ha/switchover/candidate_slots.c | report->state == SLOT_UNREAD | false
 stop: the order is ignored (X200) | worker/ha/stop/stop.c | if (!s->stopped || s->m->bootstrap.running | if (true || s->m->bootstrap.running
 stop: the leader is stopped alone (X200) | worker/ha/base/facts.c | && !s->has_lock && !s->primary) | )
 stop: a synchronous standby stops at once (X200) | worker/ha/stop/stop.c | wait_not_sync(s) || | false ||

@@ -4,6 +4,7 @@
 #include "worker/explain/explain.h"
 #include "worker/ha/slots/slot_budget.h"
 #include "worker/server/slots/slot_records.h"
+#include "worker/server/slots/slot_report.h"
 #include "worker/server/slots/slots.h"
 
 #define DATA_FREE_MIN_BYTES	(256 * SPACE_MB)
@@ -46,17 +47,55 @@ static void detect_slots(struct explain *ex)
 			condition_holds(&ex->conditions, CONDITION_SLOT_INACTIVE,
 				.slot = slot->name, .bytes = bytes,
 				.limit_bytes = INACTIVE_SLOT_MAX_BYTES);
-		if (!slot->invalidated && !f->in_recovery && slots_keeps_unnamed(ex->server, slot))
+		if (slot_report_is_only_here(ex->server, slot))
 			condition_holds(&ex->conditions, CONDITION_SLOT_NOT_PERMANENT,
 				.slot = slot->name, .database = slot->database,
 				.setting = slot->plugin);
 	}
 }
 
+static const char *advice_for(
+	const struct explain *ex, const struct slot_record *lost, char out[static FIELD_TEXT_BYTES])
+{
+	if (lost->physical && settings_permanent_peek(&ex->g->set, lost->name) != NULL)
+		return "The agent has created the slot again, but its client cannot continue with "
+		       "the "
+		       "WAL that it has. Give it a new base backup, or an empty directory. This "
+		       "warning "
+		       "ends when a client streams from the slot, or after a day.";
+	if (lost->physical)
+		return "Its client gets an error if WAL is missing, and then needs a new base "
+		       "backup. "
+		       "Declare the slot under slots, with the type physical, so that every member "
+		       "has "
+		       "it. Otherwise this warning ends when the slot exists again, or after a "
+		       "day.";
+	if (!slot_records_blocks(ex->server, lost))
+		return "To keep the slot, declare it under slots, or turn "
+		       "postgresql.keep_logical_slots "
+		       "on. Then create it again, and give its consumer a new snapshot. If it is "
+		       "no "
+		       "longer needed, this warning ends after a day.";
+	bool placeholder = pg_sql_slot_peek(&ex->server->probe.facts, lost->name) != NULL;
+	snprintf(out, FIELD_TEXT_BYTES,
+		"Stop its consumer, and make it forget its position. %s%s%sThen give the consumer "
+		"a new "
+		"slot and a new snapshot: for a subscription, drop it, empty its tables and run "
+		"CREATE "
+		"SUBSCRIPTION.",
+		placeholder ? "Run SELECT pg_drop_replication_slot('" : "",
+		placeholder ? lost->name : "",
+		placeholder ? "') on the primary, to remove the placeholder that keeps the "
+			      "consumer from "
+			      "skipping changes. "
+			    : "");
+	return out;
+}
+
 static void detect_lost_slots(struct explain *ex)
 {
 	const struct slot_record *lost;
-	char total[64] = "", reason[FIELD_TEXT_BYTES];
+	char total[64] = "", reason[FIELD_TEXT_BYTES], advice[FIELD_TEXT_BYTES];
 	unsigned count = 0;
 	for (unsigned at = 0; slot_records_next_lost(ex->server, &at) != NULL;)
 		count++;
@@ -65,10 +104,13 @@ static void detect_lost_slots(struct explain *ex)
 		snprintf(total, sizeof(total), " (one of %u lost slots)", count);
 	for (unsigned at = 0; (lost = slot_records_next_lost(ex->server, &at)) != NULL;) {
 		const struct permanent_slot *p = settings_permanent_peek(&ex->g->set, lost->name);
-		snprintf(
-			reason, sizeof(reason), "%s%s", slot_loss_cause(lost, ex->store->c), total);
+		const struct pg_sql *f = &ex->server->probe.facts;
+		const char *kind = lost->physical ? "physical" : "logical";
+		snprintf(reason, sizeof(reason), "%s%s",
+			slot_loss_cause(lost, ex->store->c, f->timeline), total);
 		condition_holds(&ex->conditions, CONDITION_SLOT_LOST, .slot = lost->name,
-			.setting = p != NULL ? p->plugin : NULL, .reason = reason);
+			.setting = p != NULL && p->logical ? p->plugin : NULL, .reason = reason,
+			.state = kind, .action = advice_for(ex, lost, advice));
 	}
 }
 
@@ -79,7 +121,8 @@ static void detect_slot_copies(struct explain *ex)
 		return;
 	for (unsigned i = 0; i < me->slot_count; i++) {
 		const char *reason = slot_state_reason(me->slots[i].state);
-		if (reason != NULL)
+		/* The leader reports an undeclared slot, as slot_not_permanent. */
+		if (reason != NULL && me->slots[i].state != SLOT_UNDECLARED)
 			condition_holds(&ex->conditions, CONDITION_SLOT_COPY_UNUSABLE,
 				.slot = me->slots[i].name, .reason = reason);
 	}

@@ -13,6 +13,9 @@
 #include "worker/explain/explain.h"
 #include "worker/ha/base/app_name.h"
 #include "worker/ha/slots/slot_budget.h"
+#include "worker/ha/slots/slot_ready.h"
+#include "worker/server/slots/slot_records.h"
+#include "worker/server/slots/slot_report.h"
 #include "worker/ha/sync/ssn.h"
 #include "worker/requests/parts.h"
 #include "worker/server/installed.h"
@@ -39,16 +42,30 @@ static json_t *conditions_described(const struct explain *ex)
 	return out;
 }
 
-static json_t *slots_of(const struct pg_sql *f)
+/* What an operation must know before it gives up a logical slot. */
+static void describe_logical(const struct server *srv, const struct pg_slot *slot, json_t *out)
 {
+	enum slot_state kind = slot_kind(&srv->g->set, slot);
+	if (kind != SLOT_UNREPORTED && !srv->probe.facts.in_recovery)
+		json_object_set_new(out, "kind", json_string(slot_state_word(kind)));
+	if (slot_report_is_only_here(srv, slot))
+		json_object_set_new(out, "only_here", json_true());
+}
+
+static json_t *slots_of(const struct server *srv)
+{
+	const struct pg_sql *f = &srv->probe.facts;
 	json_t *out = json_array();
 	for (unsigned i = 0; f->valid && i < f->slot_count; i++) {
 		const struct pg_slot *slot = &f->slots[i];
-		json_array_append_new(
-			out, json_pack("{s:s,s:s,s:b,s:b,s:I}", "name", slot->name, "type",
-				     slot->logical ? "logical" : "physical", "active", slot->active,
-				     "invalid", slot->invalidated, "retained_bytes",
-				     (json_int_t)slot_retained_bytes(f, slot)));
+		json_t *row = json_pack("{s:s,s:s,s:b,s:b,s:I}", "name", slot->name, "type",
+			slot->logical ? "logical" : "physical", "active", slot->active, "invalid",
+			slot->invalidated, "retained_bytes",
+			(json_int_t)slot_retained_bytes(f, slot));
+		describe_logical(srv, slot, row);
+		if (slot_is_placeholder(srv, slot))
+			json_object_set_new(row, "kind", json_string("placeholder"));
+		json_array_append_new(out, row);
 	}
 	return out;
 }
@@ -258,7 +275,7 @@ static json_t *overrides_of(const struct explain *ex)
 static json_t *member_report(const struct explain *ex)
 {
 	json_t *out = report_without_slots(ex);
-	json_object_set_new(out, "slots", slots_of(&ex->server->probe.facts));
+	json_object_set_new(out, "slots", slots_of(ex->server));
 	json_object_set_new(out, "overrides", overrides_of(ex));
 	return out;
 }

@@ -309,6 +309,7 @@ static void start(struct requests *rq, uint64_t id, const json_t *body)
 {
 	struct restore r;
 	struct restore_target target;
+	bool only_check = json_is_true(json_object_get(body, RESTORE_OPTION_ONLY_CHECK));
 	if (!describe(rq, id, body, &r))
 		return;
 	/* Members of earlier releases would ignore a key that has a label as its target. */
@@ -318,9 +319,8 @@ static void start(struct requests *rq, uint64_t id, const json_t *body)
 	else if (!str_eq(r.target, RESTORE_UNDO) && (r.backup[0] == '\0' || r.timeline == 0))
 		refuse(rq, id, 400,
 			"backup and timeline are missing: the action check returns them");
-	else
-		submit_new(
-			rq, id, &r, json_is_true(json_object_get(body, RESTORE_OPTION_ONLY_CHECK)));
+	else if (only_check || !requests_refuse_slot_loss(rq, id, body))
+		submit_new(rq, id, &r, only_check);
 }
 
 /* A member that does not know /restore would keep the leader key, or take it. */

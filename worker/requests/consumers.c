@@ -2,22 +2,11 @@
  * process. */
 #include "common/core/str.h"
 #include "worker/ha/base/app_name.h"
+#include "worker/ha/slots/slots_plan.h"
 #include "worker/requests/parts.h"
+#include "worker/server/slots/slot_records.h"
 
-static bool is_member_slot(const struct cluster *c, const char *slot)
-{
-	char name[LIMIT_SLOT_NAME];
-	for (unsigned i = 0; i < c->member_count; i++) {
-		str_slot_name(c->members[i].name, name);
-		if (str_eq(name, slot))
-			return true;
-	}
-	for (unsigned i = 0; i < c->retain_count; i++) {
-		if (str_eq(c->retain_slots[i], slot))
-			return true;
-	}
-	return false;
-}
+#define SLOTS_SHOWN 20
 
 static bool is_member_sender(const struct cluster *c, const struct pg_sql *f, const char *sender)
 {
@@ -31,7 +20,7 @@ static bool is_member_sender(const struct cluster *c, const struct pg_sql *f, co
 
 static void add_slot(json_t *slots, const struct cluster *c, const char *name, bool logical)
 {
-	if (!is_member_slot(c, name))
+	if (!slot_is_members(c, name))
 		json_object_set_new(slots, name, json_string(logical ? "logical" : "physical"));
 }
 
@@ -44,7 +33,7 @@ json_t *requests_consumers(const struct requests *rq)
 	for (unsigned i = 0; i < set->permanent_count; i++)
 		add_slot(slots, c, set->permanent[i].name, set->permanent[i].logical);
 	for (unsigned i = 0; f->valid && i < f->slot_count; i++) {
-		if (!f->slots[i].temporary)
+		if (!f->slots[i].temporary && !slot_is_placeholder(rq->server, &f->slots[i]))
 			add_slot(slots, c, f->slots[i].name, f->slots[i].logical);
 	}
 	for (unsigned i = 0; f->valid && i < f->walsender_count; i++) {
@@ -55,4 +44,22 @@ json_t *requests_consumers(const struct requests *rq)
 						 "address", w->client_addr, "slot", w->slot));
 	}
 	return json_pack("{s:o,s:o}", "slots", slots, "clients", clients);
+}
+
+bool requests_refuse_slot_loss(struct requests *rq, uint64_t id, const json_t *body)
+{
+	json_auto_t *names = slot_records_live(rq->server);
+	AUTO(buf) text = BUF_INIT(4 * SLOTS_SHOWN * LIMIT_SLOT_NAME);
+	size_t count = json_array_size(names);
+	if (count == 0 || json_is_true(json_object_get(body, "allow_slot_loss")))
+		return false;
+	buf_adds(&text, "these logical replication slots would be lost: ");
+	for (size_t i = 0; i < count && i < SLOTS_SHOWN; i++)
+		buf_addf(&text, "%s%s", i > 0 ? ", " : "",
+			json_string_value(json_array_get(names, i)));
+	if (count > SLOTS_SHOWN)
+		buf_addf(&text, " and %zu more", count - SLOTS_SHOWN);
+	buf_adds(&text, ". To go on regardless, use --allow-slot-loss (REST: allow_slot_loss)");
+	requests_refuse(rq, id, 409, REPLY_SLOT_WOULD_BE_LOST, buf_str(&text));
+	return true;
 }

@@ -112,40 +112,68 @@ static bool leader_serves(const struct cluster *c)
 	return member_reports_leading(cluster_member_peek(c, c->leader));
 }
 
-/* The leader has removed the request. If candidates lack a logical slot, that is why (X115). */
-static void answer_failure(struct requests *rq, uint64_t id, const struct waiter *x)
+static bool is_candidate(const struct cluster *c, const struct waiter *x, const struct member *m)
+{
+	return !str_eq(m->name, c->leader) && !m->tags.nofailover &&
+	       (x->candidate[0] == '\0' || str_eq(m->name, x->candidate));
+}
+
+/* Refuses the switchover if candidates lack a logical slot (X115), and returns whether they do.
+ * With for_good, only a slot counts that no candidate will ever get, because nothing copies it. */
+static bool refuse_for_slots(
+	struct requests *rq, uint64_t id, const struct waiter *x, bool for_good)
 {
 	const struct cluster *c = rq->store->c;
 	const struct member *leader = cluster_leader_peek(c);
-	bool sw = x->kind == API_SWITCHOVER, checked = sw && !x->allow_slot_loss && leader != NULL;
 	AUTO(buf) text = BUF_INIT(16 * 1024);
 	unsigned lines = 0;
+	bool undeclared = false;
+	if (x->kind != API_SWITCHOVER || x->allow_slot_loss || leader == NULL)
+		return false;
+	for (unsigned i = 0; i < c->member_count; i++) {
+		const struct member *m = &c->members[i];
+		unsigned lines_before = lines;
+		if (!is_candidate(c, x, m))
+			continue;
+		for (unsigned k = 0; k < leader->slot_count; k++) {
+			const struct slot_report *slot = &leader->slots[k];
+			const char *reason = slot_lack(m, slot->name, slot->state);
+			if (reason == NULL || (for_good && slot->state != SLOT_LOCAL))
+				continue;
+			undeclared |= slot->state == SLOT_LOCAL;
+			if (lines++ < LACKS_MAX)
+				buf_addf(&text, "%s" SLOT_LACK_FORMAT,
+					lines > 1 ? "; " : "switchover is not possible: ", m->name,
+					slot->name, reason);
+		}
+		if (for_good && lines == lines_before)
+			return false;
+	}
+	if (undeclared)
+		buf_adds(&text,
+			". To keep a slot, run pgregentctl edit-config -s slots.NAME.type=logical "
+			"-s slots.NAME.database=DATABASE -s slots.NAME.plugin=PLUGIN");
+	buf_adds(&text,
+		". To switch over regardless, use --allow-slot-loss (REST: allow_slot_loss)");
+	if (lines == 0 || text.failed)
+		return false;
+	requests_refuse(rq, id, 412, REPLY_SLOT_WOULD_BE_LOST, buf_str(&text));
+	return true;
+}
+
+/* The leader has removed the request. */
+static void answer_failure(struct requests *rq, uint64_t id, const struct waiter *x)
+{
+	const struct cluster *c = rq->store->c;
+	AUTO(buf) text = BUF_INIT(16 * 1024);
 	if (c->failover_refused[0] != '\0') {
 		buf_addf(&text, "switchover is not possible: %s. " HOLD_REFUSAL_HINT,
 			c->failover_refused);
 		requests_refuse(rq, id, 412, REPLY_LONG_TRANSACTION, buf_str(&text));
-		return;
+	} else if (!refuse_for_slots(rq, id, x, false)) {
+		requests_answer(rq, id, 503, API_TEXT,
+			x->kind == API_SWITCHOVER ? "Switchover failed" : "Failover failed");
 	}
-	for (unsigned i = 0; checked && i < c->member_count; i++) {
-		const struct member *m = &c->members[i];
-		if (m == leader || m->tags.nofailover ||
-			(x->candidate[0] != '\0' && !str_eq(m->name, x->candidate)))
-			continue;
-		for (unsigned k = 0; k < leader->slot_count && lines < LACKS_MAX; k++) {
-			const char *slot = leader->slots[k].name, *reason = slot_lack(m, slot);
-			if (reason != NULL)
-				buf_addf(&text, "%s" SLOT_LACK_FORMAT,
-					lines++ > 0 ? "; " : "switchover is not possible: ",
-					m->name, slot, reason);
-		}
-	}
-	buf_adds(&text,
-		". To switch over regardless, use --allow-slot-loss (REST: allow_slot_loss)");
-	if (lines > 0 && !text.failed)
-		requests_refuse(rq, id, 412, REPLY_SLOT_WOULD_BE_LOST, buf_str(&text));
-	else
-		requests_answer(
-			rq, id, 503, API_TEXT, sw ? "Switchover failed" : "Failover failed");
 }
 
 /* Each snapshot may be the end of a switchover. */
@@ -325,7 +353,11 @@ void requests_handover(struct requests *rq, uint64_t id, enum api_kind kind, con
 	}
 	if (at != NULL) {
 		x->scheduled = true;
-		write_key(x);
+		/* The user would learn of the refusal only at the scheduled time. */
+		if (refuse_for_slots(rq, id, x, true))
+			x->id = 0;
+		else
+			write_key(x);
 		return;
 	}
 	char names[LIMIT_MEMBERS][LIMIT_NAME];

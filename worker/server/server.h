@@ -220,9 +220,10 @@ struct server {
 	unsigned failsafe_slot_next; /* slot_positions.c */
 	struct slots_work *slots;
 	struct slots_logical *logical;
-	struct slot_records *slot_records;   /* slot_records.c */
-	struct slot_reporter *slot_reporter; /* slot_report.c */
-	struct standby_slots *standby_slots; /* standby_slots_apply.c */
+	struct slot_placeholders *placeholders; /* slot_placeholders.c */
+	struct slot_records *slot_records;	/* slot_records.c */
+	struct slot_reporter *slot_reporter;	/* slot_report.c */
+	struct standby_slots *standby_slots;	/* standby_slots_apply.c */
 };
 
 /* The caller must first set the fields of struct server that precede `host`. */

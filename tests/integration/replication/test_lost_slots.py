@@ -9,9 +9,9 @@ import pytest
 from features.backup_rig import BOUND, Backups
 from members.cluster import Cluster
 from members.incidents import FastMember, Operator, frozen, pid_of, settings, stop
-from members.logical_slots import PLUGIN, consume, in_sync, slots
+from members.logical_slots import PLACEHOLDER_ERROR, PLUGIN, consume, has_placeholder, in_sync, recorded, slots
 from features.pg_upgrade_rig import Upgrade, programs_of
-from basics.util import give_to_pg_user, wait_until
+from basics.util import give_to_pg_user, pg_bin, wait_until
 
 LOGICAL = settings({"wal_level": "logical", "track_commit_timestamp": "on"})
 
@@ -20,20 +20,30 @@ def defined(*names, plugin=PLUGIN):
     return {name: {"type": "logical", "database": "postgres", "plugin": plugin} for name in names}
 
 
-def recorded(c, name):
-    return (c.store.json("status") or {}).get("logical_slots", {}).get(name, {})
-
-
 def is_lost(c, leader, name, cause):
     """Returns the finding."""
     finding = Operator(c, None).finds("slot_lost", leader, "slot %s was lost %s" % (name, cause), "new snapshot")
-    with pytest.raises(psycopg2.errors.UndefinedObject):
+    wait_until(lambda: has_placeholder(leader, name), BOUND, "the placeholder")
+    with pytest.raises(psycopg2.Error, match="cannot use physical replication slot"):
         consume(leader, name)
     return finding
 
 
+def drop_placeholder(c, leader, name):
+    op = Operator(c, None)
+    drop = "SELECT pg_drop_replication_slot('%s')" % name
+    op.wait(lambda found: any(drop in f.hint for f in found), "the advice to drop the placeholder")
+    leader.sql(drop)
+
+
 def create_as_advised(finding, leader, name):
+    drop_placeholder(leader.cluster, leader, name)
     leader.sql(finding.advised("SELECT pg_create_logical_replication_slot('%s', '%s')" % (name, PLUGIN)))
+
+
+def refuses(c, names, *args):
+    r = Operator(c, None).run(*args)
+    assert r.returncode == 1 and "replication slots: %s. " % names in r.stderr.decode() and b"--allow-slot-loss" in r.stderr, r
 
 
 def copied(c, primary, standby, name):
@@ -127,8 +137,8 @@ def test_a_subscriber_fails_after_a_restore_and_after_its_undo(work):
 
         def fails(cause):
             is_lost(b.c, n0, "orders", cause)
-            seen = sub.proc.text().count('replication slot "orders" does not exist')
-            wait_until(lambda: sub.proc.text().count('replication slot "orders" does not exist') > seen, BOUND, "the subscriber logs an error")
+            seen = len(PLACEHOLDER_ERROR.findall(sub.proc.text()))
+            wait_until(lambda: len(PLACEHOLDER_ERROR.findall(sub.proc.text())) > seen, BOUND, "the subscriber logs an error")
 
         b.back_up()
         target = b.insert(1)
@@ -136,21 +146,23 @@ def test_a_subscriber_fails_after_a_restore_and_after_its_undo(work):
             n0.sql("SELECT pg_logical_emit_message(true, 'filler', ''), pg_switch_wal()")
         b.insert(2)
         receives(1, 2)
-        before_question = b.ctl("restore", "--to", target, text="y\n").split("Disconnect all clients")[0]
+        refuses(b.c, "idle, orders", "restore", "--to", target, "--force")
+        before_question = b.ctl("restore", "--to", target, "--allow-slot-loss", text="y\n").split("Disconnect all clients")[0]
         assert 'logical slot orders, used by "orders" at 127.0.0.1' in before_question
         assert "logical slot idle" in before_question and "physical slot site2" in before_question and "slot n0" not in before_question
         b.insert(3)
         fails("in a restore")
+        drop_placeholder(b.c, n0, "orders")
         n0.sql("SELECT pg_create_logical_replication_slot('orders', 'pgoutput')")
         fails("on this primary")
-        for statement in ("ALTER SUBSCRIPTION orders DISABLE", "ALTER SUBSCRIPTION orders SET (slot_name = NONE)",
-                          "DROP SUBSCRIPTION orders", "TRUNCATE probe", subscribe):
+        for statement in ("DROP SUBSCRIPTION orders", "TRUNCATE probe", subscribe):
             sub.sql(statement)
         b.insert(4)
         receives(1, 3, 4)
         wait_until(lambda: "missing_on" not in recorded(b.c, "orders"), BOUND, "the leader records the new slot")
 
-        assert "logical slot orders" in b.ctl("restore", "--undo", "--force")
+        refuses(b.c, "orders", "restore", "--undo", "--force")
+        assert "logical slot orders" in b.ctl("restore", "--undo", "--force", "--allow-slot-loss")
         fails("in a restore")
         assert len(consume(n0, "idle")) == 2, "a slot that never saw the restored data continues"
 
@@ -161,6 +173,48 @@ def test_a_subscriber_fails_after_a_restore_and_after_its_undo(work):
         is_lost(copy.c, copy.start().c.leader(), "idle", "with the cluster whose backup")
 
 
+@pytest.mark.parametrize("operation", ["restore", "upgrade"])
+def test_slots_of_others_after_new_data(work, operation):
+    options = dict(n=1, postgresql={**LOGICAL, "keep_logical_slots": True}, slots={"barman": {"type": "physical"}})
+    with contextlib.ExitStack() as stack:
+        rig = Backups(work, **options) if operation == "restore" else Upgrade(work, **options)
+        stack.callback(rig.c.stop)
+        n0, = rig.start().c.members
+        op = Operator(rig.c, None)
+
+        def receive_wal(name):
+            client = subprocess.Popen([programs + "/pg_receivewal", "-h", "127.0.0.1", "-p", str(n0.pg), "-U", "replicator", "-S", "barman", "-n",
+                                       "--synchronous", "-D", directory(work, name)])
+            stack.callback(client.wait)
+            stack.callback(client.kill)
+        programs = os.path.dirname(pg_bin("pg_receivewal")) if operation == "restore" else rig.bin
+        wait_until(lambda: n0.sql("SELECT 1 FROM pg_replication_slots WHERE slot_name = 'barman'"), BOUND, "the agent creates the slot")
+        receive_wal("before")
+        n0.sql("SELECT pg_create_logical_replication_slot('connector', '%s')" % PLUGIN)
+        wait_until(lambda: recorded(rig.c, "barman") and recorded(rig.c, "connector"), BOUND, "the slots are recorded")
+        if operation == "restore":
+            rig.back_up()
+            command, cause = ["restore", "--to", rig.insert(1), "--force"], "in a restore"
+            rig.insert(2)
+            request = "/pgregent/restore", {"action": "start", "target": "0/9000000", "timeline": 1, "backup": "20270101-000000F"}
+        else:
+            command, cause = ["pg-upgrade", "--to", str(rig.to), "--bin-dir", rig.bin, "--keep", "none", "--force"], "in a change of the major"
+            request = "/pgregent/pg-upgrade", {"action": "start", "to": rig.to, "bin_dir": rig.bin, "keep": ""}
+        if operation == "restore" or rig.old < 17:
+            refuses(rig.c, "connector", *command)
+            code, text = n0.status(request[0], "POST", request[1], BOUND)
+            assert code == 409 and "would be lost: connector. " in text and "allow_slot_loss" in text, text
+            rig.ctl(*command, "--allow-slot-loss")
+            is_lost(rig.c, n0, "connector", cause)
+        n0.sql("SELECT pg_drop_replication_slot('connector')")
+        if operation == "upgrade" and rig.old >= 17:
+            rig.ctl(*command)
+        op.finds("slot_lost", n0, "physical replication slot barman was lost " + cause, "empty directory")
+        wait_until(lambda: n0.sql("SELECT 1 FROM pg_replication_slots WHERE slot_name = 'barman'"), BOUND, "the agent creates the slot again")
+        receive_wal("after")
+        op.gone("slot_lost")
+
+
 def test_a_major_upgrade_and_the_way_back(work):
     u = Upgrade(work, n=2, postgresql=LOGICAL, slots=defined("renewed", "idle"))
     try:
@@ -168,13 +222,15 @@ def test_a_major_upgrade_and_the_way_back(work):
         for name in ("renewed", "idle"):
             copied(u.c, n0, n1, name)
         n0.sql("INSERT INTO probe VALUES (1)")
-        u.command("--keep", "n1", "--force")
+        refuses(u.c, "idle, renewed", "pg-upgrade", "--to", str(u.to), "--bin-dir", u.bin, "--keep", "n1", "--force")
+        u.command("--keep", "n1", "--force", "--allow-slot-loss")
         is_lost(u.c, n0, "idle", "in a change of the major version")
         create_as_advised(is_lost(u.c, n0, "renewed", "in a change of the major version"), n0, "renewed")
         n0.sql("INSERT INTO probe VALUES (2)")
         assert len(consume(n0, "renewed")) == 1
         wait_until(lambda: "missing_on" not in recorded(u.c, "renewed"), BOUND, "the leader records the new slot")
-        u.ctl("pg-upgrade", "--back", "--force")
+        refuses(u.c, "renewed", "pg-upgrade", "--back", "--force")
+        u.ctl("pg-upgrade", "--back", "--force", "--allow-slot-loss")
         is_lost(u.c, n1, "renewed", "in a change of the major version")
         assert len(consume(n1, "idle")) == 1, "a slot that never saw the new version continues"
     finally:
@@ -199,5 +255,5 @@ def test_a_slot_that_pg_upgrade_carries_continues_but_not_on_the_way_back(work, 
         wait_until(lambda: recorded(u.c, "carried").get("system_id", old_system) != old_system, BOUND, "the slot is recorded for the new version")
         n0.sql("INSERT INTO probe VALUES (1)")
         assert len(consume(n0, "carried")) == 1
-        u.ctl("pg-upgrade", "--back", "--force")
+        u.ctl("pg-upgrade", "--back", "--force", "--allow-slot-loss")
         is_lost(u.c, n1, "carried", "in a change of the major version")

@@ -9,7 +9,7 @@ import pytest
 from basics.util import pg_bin, wait_until
 from members.cluster import Cluster
 from members.incidents import BOUND, CALM, FastMember, Operator, frozen, settings
-from members.logical_slots import PLUGIN
+from members.logical_slots import PLUGIN, slots
 
 LIMIT = 2560
 QUOTED = 'a "b", \n\\c\''
@@ -146,7 +146,8 @@ def test_many_logical_slots_survive_a_switchover_and_lost_ones_stay_lost(cluster
     op = Operator(c, n1)
     op.finds("slot_lost", n1, r"slot late\d was lost in a change of leader \(one of 10 lost slots\)", "new snapshot")
     wait_until(lambda: len(c.store.json("status")["logical_slots"]["*"]) == 2, BOUND, "the loss is stored")
-    assert names(n1) == {"n0", *wanted}
+    wait_until(lambda: names(n1) == {"n0", *wanted, *late}, BOUND, "the lost slots have placeholders")
+    assert set(slots(n1)) == set(wanted)
 
 
 def test_odd_names_cost_nothing_else(cluster):

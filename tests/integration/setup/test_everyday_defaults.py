@@ -149,6 +149,8 @@ def test_pg_cron_and_a_cdc_tool_through_a_failover(work):
         wait_until(lambda: leader.sql("SELECT count(*) > 0 FROM ticks") == "t", 90,
                    lambda: leader.sql("SELECT status, return_message FROM cron.job_run_details"), every=2)
 
+        wait_until(lambda: conditions(leader).get("slot_not_permanent", {}).get("fields", {}).get("slot") == "forgotten", 60,
+                   lambda: conditions(leader), every=1)
         leader.sql("INSERT INTO t VALUES (3)")
         leader.power_off()
         others = [m for m in machines if m is not leader]
@@ -165,4 +167,7 @@ def test_pg_cron_and_a_cdc_tool_through_a_failover(work):
         count = ["setpriv", "--reuid", PG_USER, "psql", "-XAtq", "-h", "/run/postgresql", "-c",
                  "SELECT count(*) FROM pg_replication_slots WHERE slot_name = 'forgotten'"]
         wait_until(lambda: leader.run(*count).stdout == "0\n", 60, "the slot is dropped")
+        lost = conditions(successor)["slot_lost"]
+        assert lost["fields"]["slot"] == "forgotten" and "SELECT pg_drop_replication_slot('forgotten')" in lost["hint"], lost
+        successor.sql("SELECT pg_drop_replication_slot('forgotten')")
         wait_ok(successor)

@@ -32,7 +32,9 @@ def create(m, name):
 def exchange(old, new, names):
     wait_until(lambda: status(new)["health"].get("other_site", {}).get("lag_bytes") == 0, 120, lambda: status(new), every=1)
     for m, command in [(old, "demote-cluster"), (new, "promote-cluster")]:
-        before = m.ok("pgregentctl", command, "--force").split("successfully")[0]
+        refusal = m.run("pgregentctl", command, "--force")
+        assert refusal.returncode == 1 and all(word in refusal.stderr for word in (*names, "--allow-slot-loss")), refusal
+        before = m.ok("pgregentctl", command, "--force", "--allow-slot-loss").split("successfully")[0]
         assert "logical replication slots are lost" in before and all(name in before for name in names), before
     wait_until(lambda: lost(new) == names and slots(new) == [], 60, lambda: (lost(new), slots(new)), every=1)
 
@@ -57,6 +59,7 @@ def test_slots_are_lost_with_an_error_there_and_back(work):
         define(second, "fresh")
         wait_until(lambda: slots(second) == ["fresh"], 60, lambda: slots(second), every=0.5)
         for name in ("at_both", "at_first", "unmanaged"):
+            second.sql(f"SELECT pg_drop_replication_slot('{name}')")
             create(second, name)
         wait_until(lambda: lost(second) == [], 60, lambda: lost(second), every=1)
         assert len(slots(second)) == 4

@@ -248,14 +248,15 @@ static void test_slot_reports(void **state)
 	(void)state;
 	struct cluster *c = one("members/b",
 		"{\"slot_copies\":{\"a\":\"ready\",\"b\":\"wal_missing\",\"c\":\"new\",\"d\":5}}");
-	assert_null(slot_lack(&c->members[0], "a"));
-	assert_string_equal(slot_lack(&c->members[0], "b"), slot_state_reason(SLOT_WAL_MISSING));
+	assert_null(slot_lack(&c->members[0], "a", SLOT_PERMANENT));
+	assert_string_equal(slot_lack(&c->members[0], "b", SLOT_PERMANENT),
+		slot_state_reason(SLOT_WAL_MISSING));
 	for (const char *name = "c\0d\0e\0"; *name != '\0'; name += 2)
-		assert_string_equal(
-			slot_lack(&c->members[0], name), slot_state_reason(SLOT_UNREPORTED));
+		assert_string_equal(slot_lack(&c->members[0], name, SLOT_PERMANENT),
+			slot_state_reason(SLOT_UNREPORTED));
 	cluster_free(c);
 	c = one("members/b", "{\"state\":\"running\"}"); /* Patroni */
-	assert_null(slot_lack(&c->members[0], "a"));
+	assert_null(slot_lack(&c->members[0], "a", SLOT_PERMANENT));
 	cluster_free(c);
 	/* Kubernetes returns every field as a string. */
 	c = one("failover", "{\"leader\":\"a\",\"allow_slot_loss\":\"True\"}");

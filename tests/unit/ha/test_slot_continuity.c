@@ -10,7 +10,8 @@ static void test_fate(void **state)
 	static const struct {
 		const char *what;
 		struct slot_place consumed, missing;
-		bool unread, inherited;
+		bool unread, inherited, was_absent;
+		uint64_t restart_lsn;
 		enum slot_fate fate;
 	} rows[] = {
 		{ "same timeline", { "old", 4, 900 }, .fate = SLOT_CONTINUES },
@@ -32,6 +33,14 @@ static void test_fate(void **state)
 			.fate = SLOT_DIVERGED },
 		{ "created after the promotion", .missing = { "old", 4, 0 }, .inherited = true,
 			.fate = SLOT_CONTINUES },
+		{ "created again by its consumer", { "old", 3, 150 }, .was_absent = true,
+			.restart_lsn = 200, .fate = SLOT_DIVERGED },
+		{ "synchronized just before the promotion", { "old", 3, 150 }, .was_absent = true,
+			.restart_lsn = 120, .fate = SLOT_CONTINUES },
+		{ "a copy that has advanced", { "old", 3, 150 }, .restart_lsn = 250,
+			.fate = SLOT_CONTINUES },
+		{ "created after the placeholder was dropped", { "old", 3, 150 }, { "old", 4, 0 },
+			.was_absent = true, .restart_lsn = 250, .fate = SLOT_CONTINUES },
 		{ "carried by pg_upgrade", { "older", 7, 900 }, .fate = SLOT_CONTINUES },
 	};
 	static const struct cluster c = { .init = "old",
@@ -46,19 +55,33 @@ static void test_fate(void **state)
 			.history_known = !rows[i].unread,
 			.history = history,
 			.history_count = ARRAY_LEN(history) };
-		if (slot_fate(&r, &p) != rows[i].fate)
-			fail_msg("%s: %d", rows[i].what, slot_fate(&r, &p));
+		enum slot_fate fate = slot_fate(&r, &p, rows[i].restart_lsn, rows[i].was_absent);
+		if (fate != rows[i].fate)
+			fail_msg("%s: %d", rows[i].what, fate);
 	}
 	/* An upgrade that was aborted before its initdb has no new system identifier. */
 	static const struct cluster aborted = { .init = "old",
 		.pg_upgrade = { .old_system_id = "old" } };
 	struct slot_record new_slot = { .name = "new" };
 	struct slot_primary primary = { .c = &aborted, .timeline = 1, .history_known = true };
-	assert_int_equal(slot_fate(&new_slot, &primary), SLOT_CONTINUES);
+	assert_int_equal(slot_fate(&new_slot, &primary, 10, false), SLOT_CONTINUES);
+}
+
+static void test_slot_in_new_data(void **state)
+{
+	(void)state;
+	struct cluster c = { .init = "new",
+		.pg_upgrade = { .from = 16, .old_system_id = "old", .new_system_id = "new" } };
+	struct slot_record r = { .consumed = { "old", 3, 150 } };
+	struct slot_primary p = { .c = &c, .timeline = 1, .history_known = true };
+	assert_int_equal(slot_fate(&r, &p, 900, false), SLOT_DIVERGED);
+	c.pg_upgrade.from = 17;
+	assert_int_equal(slot_fate(&r, &p, 900, false), SLOT_CONTINUES);
 }
 
 int main(void)
 {
-	const struct CMUnitTest tests[] = { cmocka_unit_test(test_fate) };
+	const struct CMUnitTest tests[] = { cmocka_unit_test(test_fate),
+		cmocka_unit_test(test_slot_in_new_data) };
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -33,7 +33,8 @@ static void test_copy_state(void **state)
 }
 
 struct row {
-	const char *slot;    /* of the primary: failover, permanent, plain or invalid */
+	const char
+		*slot; /* of the primary: failover, permanent, plain, unread, table sync, invalid */
 	const char *members; /* b and c: Ready, Lacking, Empty report, Patroni, ready but Down */
 	const char *leader, *candidate;
 	bool allow, waited;
@@ -50,7 +51,7 @@ static const char *outcome(const struct fx *f)
 	return fx_find(f, HA_CLEAR_FAILOVER) != NULL ? "refuse" : "wait";
 }
 
-static void run_row(const struct row *r, unsigned number)
+static void run_row(const struct row *r, unsigned number, const char *cause)
 {
 	struct fx *f = fx_new();
 	struct pg_slot slot = { .name = "s",
@@ -61,6 +62,13 @@ static void run_row(const struct row *r, unsigned number)
 	struct permanent_slot permanent = { .name = "s", .logical = true };
 	struct slot_report reports[2] = { { .name = "s" }, { .name = "s" } };
 	fx_as_leader(f);
+	if (str_eq(r->slot, "table sync"))
+		FX_SET(slot.name, "pg_16391_sync_16386_7725239132527916084");
+	struct slot_report unread = { .name = "s", .state = SLOT_UNREAD };
+	f->members[0].slots = &unread;
+	f->members[0].slot_count = str_starts(r->slot, "unread");
+	slot.active = str_eq(r->slot, "unread, now active");
+	FX_SET(f->c.failover_cause, cause);
 	f->sql.slots = &slot;
 	f->sql.slot_count = 1;
 	f->set.permanent = &permanent;
@@ -102,7 +110,14 @@ static void test_switchover(void **state)
 		{ "failover", "LR", "a", "b", true, false, "stop" },
 		{ "failover", "LR", "", "b", false, false, "stop" },
 		{ "failover", "PR", "a", "b", false, false, "stop" },
-		{ "plain", "EE", "a", "b", false, false, "stop" },
+		{ "plain", "EE", "a", "b", false, true, "refuse" },
+		{ "plain", "PP", "a", "b", false, true, "refuse" },
+		{ "plain", "RE", "a", "b", false, false, "stop" },
+		{ "plain", "EE", "a", "b", true, false, "stop" },
+		{ "plain", "EE", "", "b", false, false, "stop" },
+		{ "unread", "EE", "a", "b", false, false, "stop" },
+		{ "unread, now active", "EE", "a", "b", false, true, "refuse" },
+		{ "table sync", "EE", "a", "b", false, false, "stop" },
 		{ "invalid", "EE", "a", "b", false, false, "stop" },
 		/* without a candidate */
 		{ "failover", "RR", "a", "", false, false, "stop" },
@@ -115,7 +130,19 @@ static void test_switchover(void **state)
 		{ "failover", "LL", "a", "", true, false, "stop" },
 	};
 	for (unsigned i = 0; i < ARRAY_LEN(rows); i++)
-		run_row(&rows[i], i);
+		run_row(&rows[i], i, "");
+}
+
+/* X325 */
+static void test_emergency(void **state)
+{
+	(void)state;
+	static const struct row rows[] = {
+		{ "plain", "EE", "a", "b", false, true, "stop" },
+		{ "failover", "EE", "a", "b", false, true, "refuse" },
+	};
+	for (unsigned i = 0; i < ARRAY_LEN(rows); i++)
+		run_row(&rows[i], i, "its WAL volume is filling up");
 }
 
 int main(void)
@@ -123,6 +150,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_copy_state),
 		cmocka_unit_test(test_switchover),
+		cmocka_unit_test(test_emergency),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,20 +1,38 @@
 /* Checks whether a standby's copy of a logical slot would be usable after a promotion. */
 #include "worker/ha/slots/slot_ready.h"
 
-#include <stddef.h>
+#include <stdio.h>
+
+#include "worker/ha/citus/citus_notice.h"
+
+bool slot_has_table_sync_name(const struct pg_slot *slot)
+{
+	int length = 0;
+	(void)sscanf(slot->name, "pg_%*[0-9]_sync_%*[0-9]_%*[0-9]%n", &length);
+	return slot->logical && length > 0 && slot->name[length] == '\0';
+}
+
+bool slot_has_consumer(const struct settings *set, const struct pg_slot *slot)
+{
+	return slot->logical && !slot->temporary && slot->confirmed_flush_lsn != 0 &&
+	       !slot_has_table_sync_name(slot) &&
+	       !citus_owns_slot(set, slot->name, slot->database, slot->plugin);
+}
 
 enum slot_state slot_kind(const struct settings *set, const struct pg_slot *slot)
 {
-	if (!slot->logical || slot->invalidated || slot->confirmed_flush_lsn == 0)
+	if (slot->invalidated || !slot_has_consumer(set, slot))
 		return SLOT_UNREPORTED;
 	if (slot->failover)
 		return SLOT_FAILOVER;
-	return settings_has_logical_slot(set, slot->name) ? SLOT_PERMANENT : SLOT_UNREPORTED;
+	return settings_has_logical_slot(set, slot->name) ? SLOT_PERMANENT : SLOT_LOCAL;
 }
 
 enum slot_state slot_copy_state(
 	const struct pg_slot *copy, enum slot_state kind, uint64_t wal_begin)
 {
+	if (copy == NULL && kind == SLOT_LOCAL)
+		return SLOT_UNDECLARED;
 	if (copy == NULL)
 		return kind == SLOT_FAILOVER ? SLOT_NOT_SYNCED : SLOT_NOT_COPIED;
 	if (copy->invalidated)

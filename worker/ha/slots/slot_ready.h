@@ -1,12 +1,17 @@
-/* Which logical slots are meant to survive a change of leader, and whether a standby's copy can be
+/* Which logical slots a change of leader must not lose, and whether a standby's copy can be
  * used after a promotion. Pure. */
 #pragma once
 #include "common/model/pgstate.h"
 #include "common/model/settings.h"
 #include "common/model/slot_state.h"
 
-/* Classifies a slot of the primary as SLOT_FAILOVER or SLOT_PERMANENT. Returns SLOT_UNREPORTED if
- * the slot is invalidated, or is not meant to survive a change of leader. */
+/* Whether this is the slot that a subscriber creates for the initial copy of one table. */
+bool slot_has_table_sync_name(const struct pg_slot *slot);
+/* Whether a consumer may keep its position in this logical slot. That is not so while the slot is
+ * being created, nor if it serves one copy of a table or of a Citus shard. */
+bool slot_has_consumer(const struct settings *set, const struct pg_slot *slot);
+/* Classifies a slot of the primary as SLOT_FAILOVER, SLOT_PERMANENT or SLOT_LOCAL. Returns
+ * SLOT_UNREPORTED if the slot is invalidated, or has no consumer. */
 enum slot_state slot_kind(const struct settings *set, const struct pg_slot *slot);
 
 /* Returns the state of a standby's copy of a logical slot. `copy` is NULL if the standby has none.

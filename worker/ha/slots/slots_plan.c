@@ -253,6 +253,21 @@ bool slots_stale_xmin(const struct slots_in *in, const struct slot_wanted *want,
 	       !cluster_unlocked(in->c) && !promoting;
 }
 
+bool slot_is_members(const struct cluster *c, const char *slot)
+{
+	char name[LIMIT_SLOT_NAME];
+	for (unsigned i = 0; i < c->member_count; i++) {
+		str_slot_name(c->members[i].name, name);
+		if (str_eq(name, slot))
+			return true;
+	}
+	for (unsigned i = 0; i < c->retain_count; i++) {
+		if (str_eq(c->retain_slots[i], slot))
+			return true;
+	}
+	return false;
+}
+
 bool slots_ignored(const struct settings *set, const struct pg_slot *slot)
 {
 	return slot->foreign_encoding || settings_ignore_slot(set, slot) ||

@@ -63,6 +63,8 @@ const struct slot_wanted *slots_plan_find(const struct slots_plan *plan, const c
 bool slots_stale_xmin(const struct slots_in *in, const struct slot_wanted *want,
 	const struct pg_slot *slot, bool in_recovery);
 
+/* Whether this is the name of a present or an absent member's slot. */
+bool slot_is_members(const struct cluster *c, const char *slot);
 /* Whether the slot matches an entry of ignore_slots, may do so, or belongs to Citus. */
 bool slots_ignored(const struct settings *set, const struct pg_slot *slot);
 /* Finds the slot on the primary through which `node` gets its WAL. If node c cascades from b, that

@@ -1,5 +1,7 @@
 /* A switchover stops the primary only once a candidate has copies of the primary's logical
- * replication slots (X115, X116). */
+ * replication slots (X115, X116, X325, X326). */
+#include "common/model/by_name.h"
+#include "common/model/leaving.h"
 #include "worker/ha/eligibility/eligibility.h"
 #include "worker/ha/slots/slot_ready.h"
 #include "worker/ha/switchover/switchover.h"
@@ -10,14 +12,40 @@
 #define REPORT_WAIT_MS	10000
 #define REPORT_AGAIN_MS 500
 
-static const char *first_lacking(const struct step *s, const struct member *m)
+/* Whether the leader has requested this switchover because its WAL volume is filling up. */
+static bool is_emergency(const struct step *s)
+{
+	return s->c->failover_cause[0] != '\0' && !cluster_is_leaving(s->c, s->v->name);
+}
+
+/* The leader's records of the slots are not part of the view, but its member key has their result.
+ */
+static bool is_unread(const struct step *s, const struct pg_slot *slot)
+{
+	const struct member *me = cluster_member_peek(s->c, s->v->name);
+	const struct slot_report *report =
+		me != NULL ? BY_NAME_FIND(me->slots, me->slot_count, slot->name) : NULL;
+	return !slot->active && report != NULL && report->state == SLOT_UNREAD;
+}
+
+/* Returns why the member could not continue this slot, or NULL if that is no obstacle. */
+static const char *lack_of(const struct step *s, const struct member *m, const struct pg_slot *slot)
+{
+	enum slot_state kind = slot_kind(s->set, slot);
+	/* No wait produces a copy of such a slot, and the failover after a full volume would lose
+	 * it too (X325). Patroni's clients cannot allow the loss, and expect that an unused slot of
+	 * ignore_slots is no obstacle (X326). */
+	if (kind == SLOT_LOCAL && (is_emergency(s) || is_unread(s, slot)))
+		return NULL;
+	return kind != SLOT_UNREPORTED ? slot_lack(m, slot->name, kind) : NULL;
+}
+
+static const struct pg_slot *first_lacking(const struct step *s, const struct member *m)
 {
 	const struct pg_sql *f = s->v->sql;
-	/* PostgreSQL 10 cannot advance a slot, so slots are not copied to its standbys. */
-	for (unsigned i = 0; f->server_version >= 110000 && i < f->slot_count; i++) {
-		if (slot_kind(s->set, &f->slots[i]) != SLOT_UNREPORTED &&
-			slot_lack(m, f->slots[i].name) != NULL)
-			return f->slots[i].name;
+	for (unsigned i = 0; i < f->slot_count; i++) {
+		if (lack_of(s, m, &f->slots[i]) != NULL)
+			return &f->slots[i];
 	}
 	return NULL;
 }
@@ -68,11 +96,11 @@ static unsigned note_lacking(struct step *s, int level, const char *prefix)
 	unsigned count = 0;
 	for (unsigned i = 0; i < s->peer_count; i++) {
 		const struct member *m = candidate_peek(s, i);
-		const char *slot = m != NULL ? first_lacking(s, m) : NULL;
+		const struct pg_slot *slot = m != NULL ? first_lacking(s, m) : NULL;
 		count += slot != NULL;
 		if (slot != NULL && prefix != NULL)
 			plan_note(s, level, "%s: " SLOT_LACK_FORMAT " rule=X115", prefix, m->name,
-				slot, slot_lack(m, slot));
+				slot->name, lack_of(s, m, slot));
 	}
 	return count;
 }

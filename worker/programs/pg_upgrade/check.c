@@ -121,9 +121,8 @@ static void check_slots(struct check *k, PGconn *conn)
 				name);
 		else if (logical && k->j->u.from < 17)
 			report(k, LEVEL_WARNING,
-				"logical slot %s will be lost: its consumer needs a new slot, and "
-				"misses "
-				"the changes until that exists",
+				"logical slot %s will be lost: its consumer needs a new slot and "
+				"snapshot. The upgrade needs --allow-slot-loss",
 				name);
 		else if (!logical && !is_member(k, name))
 			report(k, LEVEL_WARNING,

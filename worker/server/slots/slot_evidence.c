@@ -6,6 +6,7 @@
 #include "common/core/clock.h"
 #include "common/core/log.h"
 #include "common/model/evidence.h"
+#include "worker/server/slots/slot_records.h"
 
 #define LOG_AGAIN_MS 600000
 
@@ -26,6 +27,7 @@ bool slots_drop_begins(struct server *srv, enum slot_drop drop, const char *slot
 	if (lack == NULL)
 		evidence_add(&found, EVIDENCE_SLOT_REASON, e.now_ms, "%s", why);
 	if (evidence_is_complete(&found, IRREVERSIBLE_DROP_SLOT, e.now_ms, &err)) {
+		slot_records_dropping(srv, slot, drop);
 		bool harms = drop == SLOT_DROP_DIVERGED || drop == SLOT_DROP_OVER_BUDGET;
 		log_line(harms ? LOG_WARNING : LOG_INFO,
 			"dropping %sreplication slot %s: %s slots=%u slots_age_ms=%" PRId64

@@ -1,7 +1,6 @@
 /* See slot_records.h. Worker process. */
 #include "worker/server/slots/slot_records.h"
 
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -9,43 +8,18 @@
 #include "common/core/str.h"
 #include "common/ext/json.h"
 #include "common/model/by_name.h"
+#include "common/model/managed.h"
 #include "common/model/pgstate.h"
-#include "worker/server/backup/backup.h"
+#include "worker/ha/slots/slot_ready.h"
+#include "worker/server/slots/slot_table.h"
 #include "worker/server/slots/slots.h"
 
-#define FIELD "logical_slots"
-/* Kubernetes allows 256 KiB for the annotations that hold /status and the leader key. So more than
- * SINGLE_RECORDS_MAX records are stored as a list under GROUPS, which is no slot's name. The
- * records of a group differ only in the LSN, and the group's field "lsns" has that for each slot.
- * The first group leaves out the slots whose LSN is in the field "slots" of /status. */
-#define SINGLE_RECORDS_MAX 256
-#define GROUPS		   "*"
-/* No setting can end the report of a lost slot that is not in `slots`, so it ends by itself. */
-#define REPORT_S	(24 * 3600)
-#define UNTIL_PROMOTION UINT32_MAX
-#define INHERITED	"inherited_until"
-
-struct known_slot {
-	struct slot_record record;
-	/* Generation of the postmaster in which this primary last had the slot. If the slot
-	 * disappears within that generation, it was dropped on purpose: by a user, or because its
-	 * definition changed. */
-	uint64_t seen_generation;
-	bool lost, diverged;
-	bool configured; /* this primary has seen the slot in the setting `slots` */
-	/* The slot's confirmed_flush_lsn, if that LSN was past the end of WAL. Otherwise 0. */
-	uint64_t ahead_lsn;
-	int64_t ahead_ms; /* start time of the query that read ahead_lsn */
-};
-
-struct slot_records {
-	struct known_slot *entries; /* see by_name.h */
-	unsigned count;
-	bool leads; /* this member was the leader at the last update */
-	/* This was a standby cluster, and has had no primary since. */
-	bool stood_by;
-	uint32_t epoch; /* lease epoch at the last update */
-};
+/* The report of a lost slot without a placeholder ends by itself, as nothing else might end it. */
+#define REPORT_S (24 * 3600)
+/* Further such losses are only events, so that a client that keeps creating slots under new names
+ * cannot fill the records. */
+#define EXPIRING_MAX 64
+#define DROP_MS	     10000 /* more than the timeout of a statement that drops a slot */
 
 struct slot_records *slot_records_new(void)
 {
@@ -69,169 +43,10 @@ static void forget(struct slot_records *all, struct known_slot *e)
 	memmove(e, e + 1, (size_t)(all->entries + all->count - e) * sizeof(*e));
 }
 
-static struct slot_place place_at(const char *system_id, int64_t timeline, uint64_t lsn)
-{
-	struct slot_place place = { .timeline = timeline, .lsn = lsn };
-	snprintf(
-		place.system_id, sizeof(place.system_id), "%s", system_id != NULL ? system_id : "");
-	return place;
-}
-
-/* ---- /status ---- */
-
-static struct slot_place place_of(const json_t *value)
-{
-	return place_at(json_path_str(value, "system_id"), json_path_int(value, "timeline"),
-		(uint64_t)json_path_int(value, "lsn"));
-}
-
-static json_t *place_json(const struct slot_place *place)
-{
-	return json_pack("{s:s,s:I,s:o*}", "system_id", place->system_id, "timeline",
-		(json_int_t)place->timeline, "lsn",
-		place->lsn != 0 ? json_integer((json_int_t)place->lsn) : NULL);
-}
-
-/* Adds records for configured slots that may have a consumer, but that the field logical_slots of
- * /status does not list. Without a record, the loss of such a slot would go unnoticed. */
-static void add_unrecorded(const struct server *srv, const json_t *first_group)
-{
-	const struct cluster *c = srv->store->c;
-	const struct settings *set = &srv->g->set;
-	struct slot_records *all = srv->slot_records;
-	bool from_backup = srv->backup->set.source.options != NULL && c->last_lsn == 0 &&
-			   restore_peek(c) == NULL && pgu_peek(c) == NULL;
-	struct slot_place place = first_group != NULL ? place_of(first_group)
-						      : place_at(c->init, c->last_lsn_timeline, 0);
-	struct known_slot *e;
-	/* Patroni and earlier releases of pgregent write only the field "slots". */
-	for (unsigned i = 0; i < c->slot_count; i++) {
-		const struct slot_lsn *s = &c->slots[i];
-		place.lsn = s->lsn;
-		if (s->lsn != 0 && settings_has_logical_slot(set, s->name) &&
-			find(all, s->name) == NULL && (e = add(all, s->name)) != NULL)
-			e->record.consumed = place;
-	}
-	/* After a bootstrap from a backup, any slot may have had a consumer in the original
-	 * cluster. */
-	for (unsigned i = 0; from_backup && i < set->permanent_count; i++) {
-		if (set->permanent[i].logical && find(all, set->permanent[i].name) == NULL)
-			add(all, set->permanent[i].name);
-	}
-}
-
-static void load_one(struct slot_records *all, const char *name, const json_t *value, int64_t lsn)
-{
-	struct known_slot *e = str_eq(name, GROUPS) ? NULL : add(all, name);
-	if (e == NULL)
-		return;
-	*e = (struct known_slot){ .record = e->record };
-	e->record.consumed = place_of(value);
-	e->record.consumed.lsn = (uint64_t)lsn;
-	e->record.missing = place_of(json_object_get(value, "missing_on"));
-	e->record.inherited = json_object_get(value, INHERITED) != NULL;
-	e->record.reported_until_s = json_path_int(value, INHERITED);
-}
-
-/* Loads the records from /status. If the DCS has lost /status, the records in memory are kept. */
-static void load(struct server *srv)
-{
-	const struct cluster *c = srv->store->c;
-	struct slot_records *all = srv->slot_records;
-	const char *text = c->status_json, *name;
-	json_auto_t *status =
-		text != NULL && strstr(text, FIELD) != NULL ? json_read_str(text) : NULL;
-	json_t *value;
-	if (status != NULL || (c->last_lsn != 0 && !c->status_unreadable))
-		all->count = 0;
-	json_object_foreach(json_object_get(status, FIELD), name, value)
-	{
-		load_one(all, name, value, json_path_int(value, "lsn"));
-	}
-	const json_t *groups = json_object_get(json_object_get(status, FIELD), GROUPS);
-	for (size_t i = 0; i < json_array_size(groups); i++) {
-		const json_t *group = json_array_get(groups, i);
-		json_object_foreach(json_object_get(group, "lsns"), name, value)
-		{
-			load_one(all, name, group, json_integer_value(value));
-		}
-	}
-	add_unrecorded(srv, json_array_get(groups, 0));
-}
-
-static json_t *record_json(const struct slot_record *r)
-{
-	json_t *value = place_json(&r->consumed);
-	if (r->missing.timeline != 0)
-		json_object_set_new(value, "missing_on", place_json(&r->missing));
-	if (r->inherited)
-		json_object_set_new(value, INHERITED, json_integer(r->reported_until_s));
-	return value;
-}
-
-static bool same_timeline(const struct slot_place *a, const struct slot_place *b)
-{
-	return a->timeline == b->timeline && str_eq(a->system_id, b->system_id);
-}
-
-/* Returns the field "lsns" of the group that the record belongs to, and adds the group if needed.
- */
-static json_t *group_for(json_t *groups, const struct slot_record *r)
-{
-	for (size_t i = 0; i < json_array_size(groups); i++) {
-		json_t *group = json_array_get(groups, i);
-		struct slot_place consumed = place_of(group);
-		struct slot_place missing = place_of(json_object_get(group, "missing_on"));
-		const json_t *until = json_object_get(group, INHERITED);
-		if (same_timeline(&consumed, &r->consumed) &&
-			same_timeline(&missing, &r->missing) && (until != NULL) == r->inherited &&
-			json_integer_value(until) == r->reported_until_s)
-			return json_object_get(group, "lsns");
-	}
-	json_auto_t *group = record_json(r);
-	json_object_del(group, "lsn");
-	json_array_append(groups, group);
-	return json_map_at(group, "lsns");
-}
-
-static bool is_in_slots(const json_t *status, const struct slot_record *r)
-{
-	const json_t *lsn = json_object_get(json_object_get(status, "slots"), r->name);
-	return r->missing.timeline == 0 && !r->inherited && r->consumed.lsn != 0 &&
-	       (uint64_t)json_integer_value(lsn) == r->consumed.lsn;
-}
-
-static json_t *groups_json(const struct slot_records *all, const json_t *status)
-{
-	json_t *groups = json_array(), *first = NULL;
-	for (unsigned i = 0; first == NULL && i < all->count; i++) {
-		if (is_in_slots(status, &all->entries[i].record))
-			first = group_for(groups, &all->entries[i].record);
-	}
-	for (unsigned i = 0; i < all->count; i++) {
-		const struct slot_record *r = &all->entries[i].record;
-		json_t *lsns = group_for(groups, r);
-		if (lsns != first || !is_in_slots(status, r))
-			json_object_set_new(
-				lsns, r->name, json_integer((json_int_t)r->consumed.lsn));
-	}
-	return groups;
-}
-
 void slot_records_put(struct server *srv, json_t *status)
 {
-	const struct slot_records *all = srv->slot_records;
 	slot_records_update(srv);
-	if (all->count == 0)
-		return;
-	json_t *map = json_object();
-	if (all->count > SINGLE_RECORDS_MAX)
-		json_object_set_new(map, GROUPS, groups_json(all, status));
-	for (unsigned i = 0; all->count <= SINGLE_RECORDS_MAX && i < all->count; i++) {
-		const struct slot_record *r = &all->entries[i].record;
-		json_object_set_new(map, r->name, record_json(r));
-	}
-	json_object_set_new(status, FIELD, map);
+	slot_table_store(srv->slot_records, status);
 }
 
 /* ---- in a standby cluster ---- */
@@ -241,7 +56,8 @@ static void inherit(struct known_slot *e)
 	if (e == NULL)
 		return;
 	e->record.inherited = true;
-	e->record.reported_until_s = UNTIL_PROMOTION;
+	e->record.physical = false;
+	e->record.reported_until_s = UNTIL_DEALT_WITH;
 }
 
 /* Every slot in `slots` may have a consumer on the remote primary, even if that server has lost the
@@ -273,10 +89,14 @@ void slot_records_inherit(struct server *srv, const char *names)
 	if (slot_records_current(srv))
 		return;
 	for (unsigned i = all->count; i-- > 0;) {
-		if (settings_has_logical_slot(&srv->g->set, all->entries[i].record.name))
+		struct slot_record *r = &all->entries[i].record;
+		/* A slot that was lost before the demotion stays lost. */
+		if (settings_has_logical_slot(&srv->g->set, r->name) ||
+			(r->missing.timeline != 0 && !r->physical))
 			continue;
-		all->entries[i].record.reported_until_s = 0;
-		if (all->count > SINGLE_RECORDS_MAX)
+		r->inherited = true;
+		r->reported_until_s = 0;
+		if (r->physical || all->count > SINGLE_RECORDS_MAX)
 			forget(all, &all->entries[i]);
 	}
 	for (size_t n; (n = strcspn(names, " ")) > 0; names += n + (names[n] == ' ')) {
@@ -290,7 +110,7 @@ json_t *slot_records_inherited(const struct server *srv)
 	const struct slot_records *all = srv->slot_records;
 	json_t *names = json_array();
 	for (unsigned i = 0; i < all->count; i++) {
-		if (all->entries[i].record.reported_until_s == UNTIL_PROMOTION)
+		if (all->entries[i].record.reported_until_s == UNTIL_DEALT_WITH)
 			json_array_append_new(names, json_string(all->entries[i].record.name));
 	}
 	return names;
@@ -298,21 +118,90 @@ json_t *slot_records_inherited(const struct server *srv)
 
 /* ---- on the primary ---- */
 
-static void note_missing(const struct server *srv, struct known_slot *e)
+static struct slot_primary primary_of(const struct server *srv)
 {
-	/* Forget a slot that vanished while PostgreSQL kept running: it was dropped on purpose, and
-	 * the agent recreates only slots without a record. The exception is a primary with the tag
-	 * nostream, whose agent drops all permanent logical slots. The user has not asked for a new
-	 * slot then, and recreating it later would make its consumer skip changes. */
-	if (e->seen_generation == srv->probe.generation && !e->lost && !e->record.inherited &&
-		!srv->g->set.tags.nostream) {
-		forget(srv->slot_records, e);
-		return;
+	int64_t timeline = srv->probe.facts.timeline;
+	return (struct slot_primary){ .c = srv->store->c,
+		.timeline = timeline,
+		.history_known = timeline == 1 || srv->history_tli == timeline,
+		.history = srv->history,
+		.history_count = timeline == 1 ? 0 : srv->history_count };
+}
+
+static bool is_declared(const struct server *srv, const struct known_slot *e)
+{
+	return settings_has_logical_slot(&srv->g->set, e->record.name);
+}
+
+/* A physical slot needs no placeholder, because PostgreSQL reports missing WAL to its client. */
+bool slot_records_blocks(const struct server *srv, const struct slot_record *r)
+{
+	return !r->physical &&
+	       (settings_has_logical_slot(&srv->g->set, r->name) ||
+		       r->reported_until_s == (r->inherited ? UNTIL_DEALT_WITH : 0));
+}
+
+/* If the configuration is unreadable or invalid, the user may not have meant to remove a slot. */
+static bool was_undeclared(const struct server *srv, const struct known_slot *e)
+{
+	const struct settings *set = &srv->g->set;
+	return e->configured && !is_declared(srv, e) && srv->store->c->config_valid &&
+	       set->from_dcs && !set->keep_slots && set->permanent_omitted == 0;
+}
+
+/* Whether the slot, or its placeholder, is missing because a user or its consumer wanted that. */
+static bool ended_on_purpose(const struct server *srv, const struct known_slot *e)
+{
+	const struct slot_primary primary = primary_of(srv);
+	const struct slot_record *r = &e->record;
+	if (was_undeclared(srv, e))
+		return true;
+	/* The agent creates a declared slot that has no record, so this takes more evidence: the
+	 * slot has vanished while PostgreSQL kept running. The agent of a primary with the tag
+	 * nostream drops all declared slots, and the user has not asked for new ones then. */
+	if (is_declared(srv, e))
+		return e->seen_generation == srv->probe.generation && !e->lost && !r->inherited &&
+		       e->dropping_ms == 0 && !srv->g->set.tags.nostream;
+	if (r->missing.timeline != 0)
+		return slot_records_blocks(srv, &e->record) &&
+		       slot_place_is_here(&r->missing, &primary);
+	/* A timeline has one primary, and PostgreSQL does not lose a slot in a restart or a crash.
+	 */
+	return slot_place_is_here(&r->consumed, &primary) && !e->lost && !r->inherited &&
+	       e->dropping_ms == 0 && !r->dropped && !e->configured;
+}
+
+static unsigned count_expiring(const struct slot_records *all)
+{
+	unsigned count = 0;
+	for (unsigned i = 0; i < all->count; i++)
+		count += !all->entries[i].record.inherited &&
+			 all->entries[i].record.reported_until_s != 0;
+	return count;
+}
+
+/* Returns false if the record is to be forgotten. */
+static bool note_missing(const struct server *srv, struct known_slot *e, bool has_placeholder)
+{
+	struct slot_record *r = &e->record;
+	int64_t now_s = clock_wall_us() / 1000000;
+	if (has_placeholder ? was_undeclared(srv, e) : ended_on_purpose(srv, e))
+		return false;
+	r->dropped |= e->dropping_ms != 0;
+	/* The agent drops an unknown slot as soon as it is inactive. If no client has read from it,
+	 * its owner can simply create it again. */
+	if (r->reported_until_s == 0 && (r->physical || (r->dropped && r->unread))) {
+		if (count_expiring(srv->slot_records) >= EXPIRING_MAX)
+			return false;
+		r->reported_until_s = now_s + REPORT_S;
 	}
 	e->lost = true;
 	e->diverged = false;
 	e->ahead_lsn = 0;
-	e->record.missing = place_at(srv->store->c->init, srv->probe.facts.timeline, 0);
+	e->dropping_ms = 0;
+	if (has_placeholder || !slot_records_blocks(srv, &e->record))
+		r->missing = slot_place_at(srv->store->c->init, srv->probe.facts.timeline, 0);
+	return slot_records_blocks(srv, &e->record) || r->inherited || now_s < r->reported_until_s;
 }
 
 /* Returns true if the slot's confirmed_flush_lsn is past this primary's end of WAL. That happens
@@ -340,26 +229,36 @@ static bool confirms_unwritten_wal(
 
 static void note_present(struct server *srv, struct known_slot *e, const struct pg_slot *slot)
 {
-	const struct cluster *c = srv->store->c;
-	const struct slot_primary primary = { .c = c,
-		.timeline = srv->probe.facts.timeline,
-		.history_known = srv->probe.facts.timeline == 1 ||
-				 srv->history_tli == srv->probe.facts.timeline,
-		.history = srv->history,
-		.history_count = srv->probe.facts.timeline == 1 ? 0 : srv->history_count };
-	enum slot_fate fate = slot->logical ? slot_fate(&e->record, &primary) : SLOT_CONTINUES;
+	const struct slot_primary primary = primary_of(srv);
+	struct slot_record *r = &e->record;
+	enum slot_fate fate = SLOT_CONTINUES;
+	/* A slot that is still being created has no position to judge. */
+	if (slot->logical && slot->confirmed_flush_lsn == 0 && !slot->invalidated)
+		return;
+	if (slot->logical && !r->physical)
+		fate = slot_fate(r, &primary, slot->restart_lsn,
+			e->lost && slot_records_blocks(srv, &e->record));
 	if (fate == SLOT_CONTINUES && confirms_unwritten_wal(srv, e, slot))
 		fate = SLOT_DIVERGED;
-	e->lost = false;
 	e->diverged = fate == SLOT_DIVERGED;
 	e->seen_generation = fate == SLOT_CONTINUES ? srv->probe.generation : 0;
+	if (e->diverged)
+		r->reported_until_s = r->inherited ? UNTIL_DEALT_WITH : 0;
 	if (fate != SLOT_CONTINUES)
 		return;
-	e->record.missing = (struct slot_place){ .timeline = 0 };
-	e->record.inherited = false;
-	e->record.reported_until_s = 0;
-	if (slot->confirmed_flush_lsn != 0)
-		e->record.consumed = place_at(c->init, primary.timeline, slot->confirmed_flush_lsn);
+	r->unread =
+		(r->unread || e->lost) && slot->logical && !slot->active &&
+		(e->lost || r->consumed.lsn == 0 || r->consumed.lsn == slot->confirmed_flush_lsn);
+	e->lost = false;
+	if (srv->probe.facts.asked_at_ms - e->dropping_ms > DROP_MS)
+		e->dropping_ms = 0;
+	r->missing = (struct slot_place){ .timeline = 0 };
+	r->physical = !slot->logical;
+	r->inherited = r->dropped = false;
+	r->reported_until_s = 0;
+	if (slot->confirmed_flush_lsn != 0 || r->physical)
+		r->consumed =
+			slot_place_at(primary.c->init, primary.timeline, slot->confirmed_flush_lsn);
 }
 
 bool slot_records_current(const struct server *srv)
@@ -370,53 +269,127 @@ bool slot_records_current(const struct server *srv)
 	       str_eq(srv->system_id, srv->store->c->init);
 }
 
-/* An inherited slot keeps its record without being in `slots`. A user who finds the slot missing
- * may well add it there, and the agent must not create it then. */
-static void follow_inherited(struct server *srv, struct known_slot *e)
+bool slot_is_placeholder(const struct server *srv, const struct pg_slot *slot)
+{
+	const struct known_slot *e = find(srv->slot_records, slot->name);
+	const struct permanent_slot *p = settings_permanent_peek(&srv->g->set, slot->name);
+	return e != NULL && !e->record.physical && !slot->logical && slot->restart_lsn == 0 &&
+	       (p == NULL || p->logical);
+}
+
+static bool is_declared_physical(const struct server *srv, const char *name)
+{
+	const struct permanent_slot *p = settings_permanent_peek(&srv->g->set, name);
+	return p != NULL && !p->logical;
+}
+
+static bool has_streaming_client(const struct pg_sql *f, const char *name)
+{
+	for (unsigned i = 0; i < f->walsender_count; i++) {
+		if (str_eq(f->walsenders[i].slot, name))
+			return true;
+	}
+	return false;
+}
+
+static void list_managed(const struct server *srv)
 {
 	const struct pg_sql *f = &srv->probe.facts;
-	const struct pg_slot *slot = pg_sql_slot_peek(f, e->record.name);
-	if (e->record.reported_until_s == UNTIL_PROMOTION)
-		e->record.reported_until_s = clock_wall_us() / 1000000 + REPORT_S;
-	if (slot != NULL)
+	struct slot_records *all = srv->slot_records;
+	char(*managed)[LIMIT_SLOT_NAME] = NULL;
+	unsigned count = 0;
+	for (unsigned i = 0; i < f->slot_count; i++) {
+		const char *name = f->slots[i].name;
+		if (!f->slots[i].logical &&
+			(BY_NAME_FIND(all->managed, all->managed_count, name) != NULL ||
+				is_declared_physical(srv, name) ||
+				slot_is_members(srv->store->c, name)))
+			(void)BY_NAME_PUT(managed, count, name);
+	}
+	free(all->managed);
+	all->managed = managed;
+	all->managed_count = count;
+}
+
+static bool deserves_record(const struct server *srv, const struct pg_slot *slot)
+{
+	const struct slot_records *all = srv->slot_records;
+	if (slot->logical)
+		return slot_has_consumer(&srv->g->set, slot);
+	/* A second site reports by itself that it cannot follow. */
+	if (is_declared_physical(srv, slot->name))
+		return !slot_is_members(srv->store->c, slot->name) &&
+		       !str_starts(slot->name, SITE_SLOT_PREFIX) && slot->active &&
+		       has_streaming_client(&srv->probe.facts, slot->name);
+	return slot->restart_lsn != 0 && (slot->active || slots_ignored(&srv->g->set, slot)) &&
+	       BY_NAME_FIND(all->managed, all->managed_count, slot->name) == NULL;
+}
+
+/* Every member has a declared physical slot, so only new data ends its client's stream. The agent
+ * creates the slot again, and the loss is reported until a client streams from it. Returns false if
+ * the record is to be forgotten. */
+static bool follow_declared_physical(
+	struct server *srv, struct known_slot *e, const struct pg_slot *slot)
+{
+	if (slot_place_is_replaced(&e->record.consumed, srv->store->c) &&
+		!has_streaming_client(&srv->probe.facts, e->record.name))
+		return note_missing(srv, e, false);
+	if (slot != NULL && !slot->logical)
 		note_present(srv, e, slot);
-	else if (f->slots_omitted == 0)
-		note_missing(srv, e);
+	return true;
+}
+
+/* Returns false if the record is to be forgotten. */
+static bool follow_slot(struct server *srv, struct known_slot *e)
+{
+	const struct pg_sql *f = &srv->probe.facts;
+	const struct slot_records *all = srv->slot_records;
+	const struct pg_slot *slot = pg_sql_slot_peek(f, e->record.name);
+	const struct permanent_slot *p = settings_permanent_peek(&srv->g->set, e->record.name);
+	/* A slot that is declared with another database or plugin than it has is dropped and
+	 * created again. That is a loss, unless the user has changed an earlier declaration. */
+	if (p != NULL && p->logical)
+		e->configured |=
+			slot == NULL ? e->dropping_ms == 0
+				     : !slot->logical || (str_eq(p->database, slot->database) &&
+								 str_eq(p->plugin, slot->plugin));
+	/* The name now belongs to a slot of the other type, or to a member. */
+	if ((p != NULL && p->logical == e->record.physical) ||
+		(e->record.physical && slot_is_members(srv->store->c, e->record.name)))
+		return false;
+	if (p != NULL && !p->logical)
+		return follow_declared_physical(srv, e, slot);
+	if (e->record.physical &&
+		BY_NAME_FIND(all->managed, all->managed_count, e->record.name) != NULL)
+		return false;
+	if (slot == NULL)
+		return (f->slots_omitted > 0 && p == NULL) || note_missing(srv, e, false);
+	if (slot_is_placeholder(srv, slot))
+		return note_missing(srv, e, true);
+	/* A physical slot of that name will be dropped, because its definition differs. */
+	if (!slot->logical && p != NULL)
+		return true;
+	note_present(srv, e, slot);
+	return true;
 }
 
 static void follow_primary(struct server *srv)
 {
-	const struct settings *set = &srv->g->set;
+	const struct pg_sql *f = &srv->probe.facts;
 	struct slot_records *all = srv->slot_records;
-	/* Forget the slots that are no longer configured, unless the configuration is unreadable or
-	 * invalid: then the user may not have meant to remove them. */
-	for (unsigned i = all->count; i-- > 0;) {
-		struct known_slot *e = &all->entries[i];
-		bool configured = settings_has_logical_slot(set, e->record.name);
-		e->configured |= configured;
-		if (e->record.inherited)
-			follow_inherited(srv, e);
-		if (configured || (e->record.inherited && !e->configured))
+	list_managed(srv);
+	for (unsigned i = 0; i < f->slot_count; i++) {
+		const struct pg_slot *slot = &f->slots[i];
+		struct known_slot *e;
+		if (find(all, slot->name) != NULL || !deserves_record(srv, slot) ||
+			(e = add(all, slot->name)) == NULL)
 			continue;
-		e->seen_generation = 0;
-		if (srv->store->c->config_valid && set->from_dcs && !set->keep_slots &&
-			set->permanent_omitted == 0)
-			forget(all, e);
+		e->record.unread = slot->logical;
+		e->record.physical = !slot->logical;
 	}
-	for (unsigned i = 0; i < set->permanent_count; i++) {
-		const char *name = set->permanent[i].name;
-		const struct pg_slot *slot = pg_sql_slot_peek(&srv->probe.facts, name);
-		struct known_slot *e = find(all, name);
-		if (!set->permanent[i].logical)
-			continue;
-		/* A slot that is still being created has no LSN and no consumer, and so gets no
-		 * record yet. */
-		if (e == NULL && slot != NULL && slot->confirmed_flush_lsn != 0)
-			e = add(all, name);
-		if (e != NULL && slot != NULL)
-			note_present(srv, e, slot);
-		else if (e != NULL)
-			note_missing(srv, e);
+	for (unsigned i = all->count; i-- > 0;) {
+		if (!follow_slot(srv, &all->entries[i]))
+			forget(all, &all->entries[i]);
 	}
 }
 
@@ -430,7 +403,7 @@ void slot_records_update(struct server *srv)
 	/* The leader loads the records only after it has taken the leader key. From then on it
 	 * writes them to /status itself, and loading them would undo changes not yet written. */
 	if (!leads || !all->leads || all->epoch != srv->store->keeper.epoch)
-		load(srv);
+		slot_table_load(srv);
 	all->leads = leads;
 	all->epoch = srv->store->keeper.epoch;
 	/* A primary that is being demoted keeps its slots, so that their consumers get the WAL up
@@ -443,16 +416,75 @@ void slot_records_update(struct server *srv)
 	follow_primary(srv);
 }
 
+void slot_records_dropping(struct server *srv, const char *name, enum slot_drop drop)
+{
+	struct known_slot *e = find(srv->slot_records, name);
+	if (e == NULL || !slot_records_current(srv))
+		return;
+	if (drop == SLOT_DROP_DIVERGED)
+		e->lost = true;
+	else if (drop != SLOT_DROP_REDEFINED || !e->configured)
+		e->dropping_ms = clock_boot_ms();
+}
+
+void slot_records_promoting(struct server *srv)
+{
+	const struct pg_sql *f = &srv->probe.facts;
+	struct slot_records *all = srv->slot_records;
+	for (unsigned i = 0; f->valid && f->slots_valid && i < all->count; i++) {
+		struct known_slot *e = &all->entries[i];
+		e->lost = f->slots_omitted == 0 && pg_sql_slot_peek(f, e->record.name) == NULL;
+	}
+}
+
+const char *slot_records_next_unblocked(const struct server *srv, unsigned *at)
+{
+	const struct slot_records *all = srv->slot_records;
+	const struct slot_primary primary = primary_of(srv);
+	bool promotes = all->leads && srv->probe.facts.in_recovery && !srv->g->set.standby_cluster;
+	while ((promotes || slot_records_current(srv)) && *at < all->count) {
+		const struct known_slot *e = &all->entries[(*at)++];
+		if (e->lost && slot_records_blocks(srv, &e->record) &&
+			(promotes || !slot_place_is_here(&e->record.missing, &primary)) &&
+			pg_sql_slot_peek(&srv->probe.facts, e->record.name) == NULL)
+			return e->record.name;
+	}
+	return NULL;
+}
+
 const struct slot_record *slot_records_next_lost(const struct server *srv, unsigned *at)
 {
 	const struct slot_records *all = srv->slot_records;
 	while (slot_records_current(srv) && *at < all->count) {
 		const struct known_slot *e = &all->entries[(*at)++];
-		if (e->lost && (settings_has_logical_slot(&srv->g->set, e->record.name) ||
+		if (e->lost && (slot_records_blocks(srv, &e->record) ||
 				       clock_wall_us() / 1000000 < e->record.reported_until_s))
 			return &e->record;
 	}
 	return NULL;
+}
+
+bool slot_records_unread(const struct server *srv, const char *name)
+{
+	const struct known_slot *e = find(srv->slot_records, name);
+	return e != NULL && e->record.unread;
+}
+
+json_t *slot_records_live(struct server *srv)
+{
+	const struct slot_records *all = srv->slot_records;
+	json_t *names = json_array();
+	slot_records_update(srv);
+	for (unsigned i = 0; i < all->count; i++) {
+		const struct known_slot *e = &all->entries[i];
+		const struct slot_record *r = &e->record;
+		const struct pg_slot *slot = pg_sql_slot_peek(&srv->probe.facts, r->name);
+		bool invalid = slot_records_current(srv) && slot != NULL && slot->invalidated;
+		if (!r->physical && !r->inherited && r->missing.timeline == 0 && !e->lost &&
+			!invalid)
+			json_array_append_new(names, json_string(r->name));
+	}
+	return names;
 }
 
 const struct slot_record *slot_records_lost_peek(const struct server *srv, const char *name)

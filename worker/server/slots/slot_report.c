@@ -8,6 +8,8 @@
 #include "common/core/str.h"
 #include "common/model/pgstate.h"
 #include "worker/ha/slots/slot_ready.h"
+#include "worker/ha/slots/slots_plan.h"
+#include "worker/server/slots/slot_records.h"
 
 #define SQL_MS 5000
 
@@ -87,7 +89,7 @@ static void put(json_t *map, const char *slot, enum slot_state state)
 	json_object_set_new(map, slot, json_string(slot_state_word(state)));
 }
 
-/* The leader's member key lists the leader's logical slots. For each failover or permanent slot in
+/* The leader's member key lists the leader's logical slots. For each slot in
  * that list, this function reports the state of the local copy. It also reports a ready copy of a
  * slot that the leader does not list yet, because a switchover may wait for that copy. */
 static void describe_copies(const struct server *srv, const struct member *leader, json_t *map)
@@ -97,15 +99,19 @@ static void describe_copies(const struct server *srv, const struct member *leade
 	uint64_t wal_begin = r->generation == srv->probe.generation ? r->wal_begin : 0;
 	for (unsigned i = 0; i < f->slot_count; i++) {
 		enum slot_state kind = slot_kind(&srv->g->set, &f->slots[i]);
-		if (kind != SLOT_UNREPORTED &&
+		if (kind != SLOT_UNREPORTED && kind != SLOT_LOCAL &&
 			slot_copy_state(&f->slots[i], kind, wal_begin) == SLOT_READY)
 			put(map, f->slots[i].name, SLOT_READY);
 	}
 	for (unsigned i = 0; leader != NULL && i < leader->slot_count; i++) {
 		const struct slot_report *s = &leader->slots[i];
-		if (s->state == SLOT_FAILOVER || s->state == SLOT_PERMANENT)
-			put(map, s->name,
-				slot_copy_state(pg_sql_slot_peek(f, s->name), s->state, wal_begin));
+		const struct pg_slot *copy = pg_sql_slot_peek(f, s->name);
+		/* Only ignore_slots keeps a copy that an extension has made. */
+		if (s->state == SLOT_LOCAL && copy != NULL && !slots_ignored(&srv->g->set, copy))
+			copy = NULL;
+		if (s->state == SLOT_FAILOVER || s->state == SLOT_PERMANENT ||
+			s->state == SLOT_LOCAL)
+			put(map, s->name, slot_copy_state(copy, s->state, wal_begin));
 	}
 }
 
@@ -118,7 +124,30 @@ static bool report_matters(const struct server *srv, const struct member *leader
 						      !str_eq(leader->name, srv->g->welcome.name));
 	for (unsigned i = 0; i < srv->g->set.permanent_count; i++)
 		matters |= srv->g->set.permanent[i].logical;
+	for (unsigned i = 0; !matters && i < srv->probe.facts.slot_count; i++)
+		matters = slot_kind(&srv->g->set, &srv->probe.facts.slots[i]) != SLOT_UNREPORTED;
 	return matters && !srv->g->set.standby_cluster;
+}
+
+static enum slot_state kind_on_primary(const struct server *srv, const struct pg_slot *slot)
+{
+	enum slot_state kind = slot_kind(&srv->g->set, slot);
+	return kind == SLOT_LOCAL && !srv->g->set.keep_logical_slots && !slot->active &&
+			       slot_records_unread(srv, slot->name)
+		       ? SLOT_UNREAD
+		       : kind;
+}
+
+bool slot_report_is_only_here(const struct server *srv, const struct pg_slot *slot)
+{
+	const struct cluster *c = srv->store->c;
+	if (srv->probe.facts.in_recovery || kind_on_primary(srv, slot) != SLOT_LOCAL)
+		return false;
+	for (unsigned i = 0; i < c->member_count; i++) {
+		if (slot_lack(&c->members[i], slot->name, SLOT_LOCAL) == NULL)
+			return false;
+	}
+	return true;
 }
 
 void slot_report_describe(const struct server *srv, json_t *out)
@@ -129,8 +158,8 @@ void slot_report_describe(const struct server *srv, json_t *out)
 		return;
 	json_t *map = json_object();
 	bool known = f->valid && f->slots_valid, primary = known && !f->in_recovery;
-	for (unsigned i = 0; primary && f->server_version >= 110000 && i < f->slot_count; i++) {
-		enum slot_state kind = slot_kind(&srv->g->set, &f->slots[i]);
+	for (unsigned i = 0; primary && i < f->slot_count; i++) {
+		enum slot_state kind = kind_on_primary(srv, &f->slots[i]);
 		if (kind != SLOT_UNREPORTED)
 			put(map, f->slots[i].name, kind);
 	}

@@ -11,7 +11,9 @@
 #include "common/core/str.h"
 #include "common/ext/json.h"
 #include "common/model/by_name.h"
+#include "worker/ha/slots/slot_ready.h"
 #include "worker/server/slots/slot_evidence.h"
+#include "worker/server/slots/slot_placeholders.h"
 #include "worker/server/slots/slot_records.h"
 #include "worker/server/slots/slot_retention.h"
 #include "worker/server/slots/slots.h"
@@ -204,29 +206,25 @@ static void run(struct server *srv, const char *sql, const char *const *args, un
 		log_warning("could not update a replication slot: %s", err.text);
 }
 
-/* Drops a diverged logical slot. If the consumer has already reconnected, terminates its walsender
- * instead, and a later pass drops the slot. Returns true if a statement was sent. */
+/* Replaces a diverged logical slot by its placeholder. If the consumer has already reconnected,
+ * terminates its walsender instead, and a later pass does that. Returns true if a statement was
+ * sent. */
 static bool drop_diverged(struct server *srv, const struct pg_slot *s)
 {
 	const char *args[] = { s->name };
 	if (!slot_records_diverged(srv, s->name) ||
 		!slots_drop_begins(srv, SLOT_DROP_DIVERGED, s->name,
-			"its consumer has received WAL that this primary does not have, and would "
-			"skip new commits"))
+			"its consumer would skip commits: it has received WAL that this primary "
+			"does "
+			"not have, or has created the lost slot again"))
 		return false;
 	run(srv,
 		"SELECT CASE WHEN active THEN pg_catalog.pg_terminate_backend(active_pid)::text"
-		" ELSE pg_catalog.pg_drop_replication_slot($1)::text END"
+		" ELSE pg_catalog.pg_drop_replication_slot($1)::text"
+		" || pg_catalog.pg_create_physical_replication_slot($1)::text END"
 		" FROM pg_catalog.pg_replication_slots WHERE slot_name = $1",
 		args, 1);
 	return true;
-}
-
-static bool has_table_sync_name(const struct pg_slot *s)
-{
-	int length = 0;
-	(void)sscanf(s->name, "pg_%*[0-9]_sync_%*[0-9]_%*[0-9]%n", &length);
-	return s->logical && length > 0 && s->name[length] == '\0';
 }
 
 /* Returns true for a table synchronization slot that may still be needed. A subscriber creates such
@@ -235,9 +233,9 @@ static bool has_table_sync_name(const struct pg_slot *s)
  * an ordinary logical slot, which may belong to the subscription. */
 static bool serves_table_sync(const struct pg_sql *f, const struct pg_slot *s)
 {
-	for (unsigned i = 0; has_table_sync_name(s) && i < f->slot_count; i++) {
+	for (unsigned i = 0; slot_has_table_sync_name(s) && i < f->slot_count; i++) {
 		const struct pg_slot *other = &f->slots[i];
-		if (other->logical && !has_table_sync_name(other) &&
+		if (other->logical && !slot_has_table_sync_name(other) &&
 			str_eq(other->database, s->database))
 			return true;
 	}
@@ -247,7 +245,7 @@ static bool serves_table_sync(const struct pg_sql *f, const struct pg_slot *s)
 bool slots_keeps_unnamed(const struct server *srv, const struct pg_slot *s)
 {
 	struct slots_in in = slots_input(srv);
-	return srv->g->set.keep_logical_slots && !has_table_sync_name(s) &&
+	return srv->g->set.keep_logical_slots && !slot_has_table_sync_name(s) &&
 	       slot_is_unnamed_logical(&srv->g->set, s) &&
 	       !slot_is_left_behind(&in, &srv->probe.facts);
 }
@@ -260,6 +258,13 @@ static bool reason_to_drop(const struct server *srv, const struct pg_slot *s, en
 	/* A synced slot is managed by PostgreSQL's slot synchronization. */
 	if (s->synced || s->active || s->foreign_encoding)
 		return false;
+	/* On a standby, a placeholder would be in the way of a copy of the next slot of its name.
+	 */
+	*out = SLOT_DROP_UNWANTED;
+	if (slot_is_placeholder(srv, s)) {
+		struct slots_in in = slots_input(srv);
+		return slot_is_left_behind(&in, &srv->probe.facts);
+	}
 	*out = SLOT_DROP_REDEFINED;
 	if (want != NULL && (want->logical != s->logical || !str_eq(want->database, s->database) ||
 				    !str_eq(want->plugin, s->plugin)))
@@ -508,6 +513,7 @@ void slots_sync(struct server *srv)
 	slot_retention_check(srv);
 	slots_failover_sync(srv->slots->failover, in.leader);
 	slot_records_update(srv);
+	slot_placeholders_create(srv);
 	pass_continue(srv);
 }
 

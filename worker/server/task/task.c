@@ -16,6 +16,8 @@
 #include "worker/server/observe.h"
 #include "worker/server/cluster_ops/pg_upgrade.h"
 #include "worker/server/health/repair.h"
+#include "worker/server/slots/slot_placeholders.h"
+#include "worker/server/slots/slot_records.h"
 #include "worker/server/slots/slots.h"
 #include "worker/server/task/clone_gate.h"
 #include "worker/server/task/task_demote.h"
@@ -515,6 +517,8 @@ void task_start(struct server *srv, const struct task_order *o)
 	log_line(a->kind == TASK_REWIND_CHECK ? LOG_DEBUG : LOG_INFO, "task %s begins rule=%s",
 		ha_task_word(a->kind), o->rule);
 	task_record_start(srv, o);
+	/* The task may stop the primary, and its last list of slots goes into /status then. */
+	slot_records_update(srv);
 	switch (a->kind) {
 	case TASK_BOOTSTRAP:
 		srv->tasks->bootstrap = (struct seq_bootstrap){ .p = &srv->pg,
@@ -555,6 +559,7 @@ void task_start(struct server *srv, const struct task_order *o)
 	case TASK_FOLLOW_AFTER_DEMOTION: start_follow(srv, a); break;
 	case TASK_PROMOTE:
 		slots_promoting(srv);
+		slot_placeholders_promoting(srv);
 		backup_pause_fetch(srv, true);
 		srv->tasks->promote = (struct seq_promote){ .p = &srv->pg,
 			.lease_until = lease_until,

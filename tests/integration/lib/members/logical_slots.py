@@ -1,5 +1,6 @@
 """Logical replication slots as the tests read and consume them."""
 import os
+import re
 
 import pytest
 
@@ -7,6 +8,8 @@ from basics import servers
 from basics.util import ROOT, wait_until
 
 PLUGIN = "test_decoding"
+# What the consumer of a lost slot gets. Before PostgreSQL 16 a walsender first notices that the placeholder has no WAL.
+PLACEHOLDER_ERROR = re.compile("cannot use physical replication slot for logical decoding|cannot read from logical replication slot")
 
 
 def use_postgresql_17(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -38,3 +41,11 @@ def in_sync(a, b, name):
 def consume(m, name):
     """Text of the inserted rows since the last time."""
     return [r[0] for r in m.sql("SELECT data FROM pg_logical_slot_get_changes('%s', NULL, NULL)" % name) if "INSERT" in r[0]]
+
+
+def recorded(c, name):
+    return (c.store.json("status") or {}).get("logical_slots", {}).get(name, {})
+
+
+def has_placeholder(m, name):
+    return bool(m.try_sql("SELECT 1 FROM pg_replication_slots WHERE slot_name = '%s' AND slot_type = 'physical' AND restart_lsn IS NULL" % name))

@@ -1,0 +1,10 @@
+/* Creates the placeholders of lost logical slots (slot_records.h). Worker process. */
+#pragma once
+#include "worker/server/server.h"
+
+struct slot_placeholders *slot_placeholders_new(struct server *srv); /* NULL = no memory */
+/* Does not wait. Called at the start of a promotion, it normally has the names before a consumer
+ * can connect. A slot that a consumer has created sooner is replaced later. */
+void slot_placeholders_create(struct server *srv);
+/* Call before a promotion, so that the placeholders exist before a consumer can create a slot. */
+void slot_placeholders_promoting(struct server *srv);
