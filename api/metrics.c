@@ -240,6 +240,39 @@ static void backup(const struct writer *w)
 	}
 }
 
+static void begin_subscription(const struct writer *w, const char *name, const json_t *s)
+{
+	begin_sample(w, name);
+	buf_adds(w->out, ",");
+	metrics_label(w->out, "database", json_path_or_empty(s, "database"));
+	buf_adds(w->out, ",");
+	metrics_label(w->out, "subscription", json_path_or_empty(s, "name"));
+}
+
+static void subscriptions(const struct writer *w)
+{
+	static const char state[] = "pgregent_subscription_state";
+	static const char lag[] = "pgregent_subscription_lag_bytes";
+	size_t index;
+	const json_t *s;
+	head(w, state, "gauge", "1 for the state of a subscription, as status shows it.");
+	json_array_foreach(w->in->subscriptions, index, s)
+	{
+		begin_subscription(w, state, s);
+		buf_adds(w->out, ",");
+		metrics_label(w->out, "state", json_path_or_empty(s, "state"));
+		buf_adds(w->out, "} 1\n");
+	}
+	head(w, lag, "gauge", "WAL of the publisher that a subscription has not confirmed.");
+	json_array_foreach(w->in->subscriptions, index, s)
+	{
+		if (!json_is_integer(json_object_get(s, "lag_bytes")))
+			continue;
+		begin_subscription(w, lag, s);
+		buf_addf(w->out, "} %" PRId64 "\n", json_path_int(s, "lag_bytes"));
+	}
+}
+
 static void pooler(const struct writer *w)
 {
 	static const char *const rows[][3] = { { "pgregent_pooler_up", "state",
@@ -415,6 +448,7 @@ void metrics_write(const struct metrics_input *in, struct buf *out)
 	own_part(&w);
 	wal_space(&w);
 	backup(&w);
+	subscriptions(&w);
 	pooler(&w);
 	etcd_votes(&w);
 	conditions(&w);

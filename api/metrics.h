@@ -24,11 +24,12 @@ struct metrics_input {
 	/* What Patroni does not have. */
 	int64_t lag_bytes;		   /* -1 = none to tell */
 	const json_t *pooler, *etcd_nodes; /* as in the member's report, may be NULL */
-	const json_t *wal_space;  /* the worker's figures of disk space and slots, may be NULL */
-	const json_t *backup;	  /* of the leader, with the section backup; else NULL */
-	const json_t *conditions; /* as the worker stores them, may be NULL */
-	const json_t *health;	  /* the worker's assessment of the cluster, may be NULL */
-	const json_t *history;	  /* the rows of /history, may be NULL */
+	const json_t *wal_space;     /* the worker's figures of disk space and slots, may be NULL */
+	const json_t *backup;	     /* of the leader, with the section backup; else NULL */
+	const json_t *subscriptions; /* as in the member's report, may be NULL */
+	const json_t *conditions;    /* as the worker stores them, may be NULL */
+	const json_t *health;	     /* the worker's assessment of the cluster, may be NULL */
+	const json_t *history;	     /* the rows of /history, may be NULL */
 	int64_t lease_left_ms, ttl_ms, fences;
 	int64_t restarts[METRICS_PROCESSES];
 	int64_t renewals[SHM_RENEWAL_CLASSES], renewals_ms, renewals_late;

@@ -70,6 +70,7 @@ static void serve_metrics(struct request *r, const struct health_facts *f, const
 		.wal_space = json_object_get(view_doc(&a->view, DOC_MEMBER), "wal_space"),
 		.pooler = json_object_get(view_doc(&a->view, DOC_MEMBER), "pooler"),
 		.etcd_nodes = json_object_get(view_doc(&a->view, DOC_MEMBER), "etcd_nodes"),
+		.subscriptions = json_object_get(view_doc(&a->view, DOC_MEMBER), "subscriptions"),
 		.backup = json_object_get(view_doc(&a->view, DOC_MEMBER), "backup"),
 		.conditions = json_object_get(view_doc(&a->view, DOC_MEMBER), "conditions"),
 		.health = json_object_get(view_doc(&a->view, DOC_MEMBER), "health"),

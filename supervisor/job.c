@@ -33,6 +33,11 @@ void jobs_init(struct jobs *j)
 	background_init(&j->background);
 }
 
+static enum log_level level_of(const struct job *j)
+{
+	return (j->flags & JOB_ROUTINE) != 0 ? LOG_DEBUG : LOG_INFO;
+}
+
 /* ---- arguments ---- */
 
 static bool same_variable(const char *a, const char *b)
@@ -246,7 +251,8 @@ void job_start(struct sup *s, const struct ipc_msg *m)
 		return;
 	}
 	j->state = JOB_RUNNING;
-	log_info("job started name=%s id=%llu pid=%d", j->name, (unsigned long long)j->id, j->pid);
+	log_line(level_of(j), "job started name=%s id=%llu pid=%d", j->name,
+		(unsigned long long)j->id, j->pid);
 	helper_answer(s, HELPER_WORKER, m->id, ANSWER_OK, "%s", "started");
 	send_event(s, j);
 }
@@ -443,7 +449,7 @@ bool jobs_reaped(struct sup *s, pid_t pid, int status, int64_t now_ms)
 		if (forced)
 			kill_tree(s, j);
 		j->at_ms = now_ms;
-		log_info("job ended name=%s id=%llu pid=%d %s=%d", j->name,
+		log_line(level_of(j), "job ended name=%s id=%llu pid=%d %s=%d", j->name,
 			(unsigned long long)j->id, pid, exit_class_name(j->exit.cls), j->exit.code);
 		if (j->id == JOB_UPGRADE_CHECK)
 			upgrade_checked(s, j);

@@ -309,6 +309,7 @@ static void open_publish(struct worker *w)
 		.conditions = &w->explain.conditions,
 		.told = &w->notify.published,
 		.verdict = &w->explain.verdict.summary,
+		.subscriptions = &w->explain.subscriptions.published,
 		.forecast = &w->forecaster.for_key,
 		.vip_offer = &w->vip.lease.offer,
 		.has_commit_module = &w->explain.vitals.has_commit_module,

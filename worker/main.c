@@ -17,6 +17,7 @@
 #include "common/core/signals.h"
 #include "common/core/str.h"
 #include "worker/oneshot/check_start.h"
+#include "worker/oneshot/check_subscription.h"
 #include "worker/oneshot/deliver.h"
 #include "worker/oneshot/oneshot.h"
 #include "worker/server/backup/archive_check.h"
@@ -270,6 +271,8 @@ int main(int argc, char **argv)
 	struct options options;
 	if (argc == 2 && str_eq(argv[1], DELIVER_OPTION))
 		return (int)oneshot_deliver();
+	if (argc == 2 && str_eq(argv[1], CHECK_SUBSCRIPTION_OPTION))
+		return oneshot_check_subscription();
 	if (argc == 2 && str_eq(argv[1], CHECK_START_OPTION))
 		return oneshot_check_start();
 	if (argc == 2 + RULES_TRIAL_ARGS && str_eq(argv[1], RULES_TRIAL_OPTION))

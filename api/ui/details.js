@@ -2,6 +2,8 @@
 import {$, el, show, bytes, duration, leads, facts} from './dom.js';
 
 const SLOTS_SHOWN = 10;
+const SUBSCRIPTIONS_SHOWN = 10;
+const LAG_FRESH_MS = 5000;
 
 const shortLease = ({fast_failover: f}) => f?.active && `fast_failover after ${f.lease_ms} ms, voted by ${f.voters.join(' and ')}`;
 
@@ -20,6 +22,18 @@ function slots(m) {
     all.length > SLOTS_SHOWN && `and ${all.length - SLOTS_SHOWN} more`];
 }
 
+function subscription(s) {
+  const tables = s.tables_ready < s.tables ? `, ${s.tables_ready} of ${s.tables} tables done` : '';
+  const lag = Number.isFinite(s.lag_bytes) ? `, lag ${bytes(s.lag_bytes)}` : s.enabled ? ', lag unknown' : '';
+  const age = s.lag_age_ms > LAG_FRESH_MS ? ` ${duration(s.lag_age_ms / 1000)} ago` : '';
+  return `${s.name} in database ${s.database}: ${s.state}${tables}${lag}${age}${s.reason ? `: ${s.reason}` : ''}`;
+}
+
+function subscriptions(m) {
+  const all = [...m.subscriptions ?? []].sort((a, b) => (b.state === 'stuck') - (a.state === 'stuck'));
+  return [...all.slice(0, SUBSCRIPTIONS_SHOWN).map(subscription), all.length > SUBSCRIPTIONS_SHOWN && `and ${all.length - SUBSCRIPTIONS_SHOWN} more`];
+}
+
 const pool = kind => ({pooler}) => {
   const p = pooler?.[kind];
   return p && [`${p.port}, ${p.state === 'running' && p.leads_to ? `to ${p.leads_to}` : p.state}`, p.clients > 0 && `clients: ${p.clients}, waiting: ${p.waiting}`];
@@ -28,7 +42,7 @@ const pool = kind => ({pooler}) => {
 const vip = ({vip: v}) => v?.held && `${v.address} (${v.interface})`;
 
 const ROWS = [['DCS', dcs], ['Free for WAL', disk], ['Write port', pool('write')], ['Read port', pool('read')], ['Virtual IP', vip], ['Lease', lease],
-  ['Slots', slots]];
+  ['Slots', slots], ['Subscribes', subscriptions]];
 
 export function showDetails(status) {
   const cards = status.members.flatMap(m => {

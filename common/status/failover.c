@@ -256,12 +256,36 @@ static json_t *describe_failover(const struct assessment *a, const json_t *best,
 
 /* ---- what may be lost ---- */
 
+/* The first enabled subscription of the leader whose synchronous_commit is in that list, which may
+ * be NULL for any. */
+static const json_t *subscription_with(const struct assessment *a, const char *levels)
+{
+	size_t index;
+	const json_t *s;
+	json_array_foreach(json_object_get(a->leader, "subscriptions"), index, s)
+	{
+		if (is_true(s, "enabled") &&
+			(levels == NULL || str_in_list(json_path_or_empty(s, "synchronous_commit"),
+						   levels, ',')))
+			return s;
+	}
+	return NULL;
+}
+
 /* A synchronous standby may confirm WAL that is not on its disk yet. */
 static void add_unflushed_commits(const struct assessment *a, struct buf *text)
 {
 	if (str_eq(json_path_str(a->leader, "synchronous_commit"), "remote_write")) {
 		buf_adds(text, "; but the last ones if the standby loses power too, because "
 			       "synchronous_commit is remote_write");
+		return;
+	}
+	if (subscription_with(a, "remote_write") != NULL) {
+		buf_adds(text, "; but the last rows of subscription ");
+		buf_add_shown(
+			text, json_path_or_empty(subscription_with(a, "remote_write"), "name"));
+		buf_adds(text, " if the standby loses power too, because its synchronous_commit is "
+			       "remote_write");
 		return;
 	}
 	for (size_t i = 0; i < json_array_size(a->members); i++) {
@@ -273,6 +297,24 @@ static void add_unflushed_commits(const struct assessment *a, struct buf *text)
 			return;
 		}
 	}
+}
+
+/* The condition may be ignored, and a member key has no list of subscriptions. So either counts. */
+static bool add_subscribed_rows(const struct assessment *a, struct buf *text)
+{
+	const json_t *s = subscription_with(a, "off,local");
+	const json_t *fields = json_object_get(
+		condition_with(a->leader, 0, CONDITION_SUBSCRIPTION_NOT_SYNCHRONOUS), "fields");
+	json_auto_t *own = json_pack("{s:O*,s:O*}", "subscription", json_object_get(s, "name"),
+		"database", json_object_get(s, "database"));
+	if (s == NULL && fields == NULL)
+		return false;
+	buf_adds(text, text->len > 0 ? "; also " : "");
+	entry_render(
+		"rows of subscription {subscription}, for good, until you run ALTER SUBSCRIPTION "
+		"{subscription|sql} SET (synchronous_commit = on) in database {database|sql}",
+		s != NULL ? own : fields, "", "", text);
+	return true;
 }
 
 static json_t *assess_data_loss(const struct assessment *a, const json_t *best)
@@ -298,6 +340,9 @@ static json_t *assess_data_loss(const struct assessment *a, const json_t *best)
 						    : "some commits: ");
 		buf_adds(&text,
 			json_path_str(unconfirmed != NULL ? unconfirmed : weaker, "message"));
+		add_subscribed_rows(a, &text);
+		synchronous = false;
+	} else if (synchronous && add_subscribed_rows(a, &text)) {
 		synchronous = false;
 	} else if (synchronous) {
 		buf_adds(&text, "no acknowledged commit: replication is synchronous");
@@ -308,6 +353,8 @@ static json_t *assess_data_loss(const struct assessment *a, const json_t *best)
 		text_of_bytes(json_path_int(status, "settings.maximum_lag_on_failover"), &text);
 		buf_adds(&text, " plus the last ");
 		text_of_duration(json_path_int(status, "settings.ttl_ms"), &text);
+		if (subscription_with(a, NULL) != NULL)
+			buf_adds(&text, "; a subscription does not get such rows again");
 	}
 	if (best != NULL && condition_with(leader, 0, CONDITION_UNLOGGED_TABLES) != NULL)
 		buf_adds(&text, "; but all rows of unlogged tables");

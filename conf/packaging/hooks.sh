@@ -13,13 +13,17 @@ upgrade_agents() {
 	# The caller's PATRONI_* variables must not select another configuration.
 	env -i PATH="$PATH" pgregentctl upgrade --all ||
 		echo "pgregent: that agent goes on with the program from before; 'pgregentctl upgrade --all' tries it again." >&2
+	# An agent that was started before this socket existed has not pulled it in.
+	if [ -d /run/systemd/system ]; then
+		systemctl start pgregent-journal.socket || true
+	fi
 }
 
 stop_agents() {
 	# The argument is systemctl, or the distribution's wrapper of it. Each agent stops its PostgreSQL and releases the leader key.
 	# In maintenance mode PostgreSQL keeps running.
 	if [ -d /run/systemd/system ]; then
-		"$1" stop pgregent.service pgregent-witness.service 'pgregent@*.service' >/dev/null || true
+		"$1" stop pgregent.service pgregent-witness.service 'pgregent@*.service' pgregent-journal.socket >/dev/null || true
 	fi
 }
 

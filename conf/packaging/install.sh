@@ -32,6 +32,7 @@ unit pgregent >"$DESTDIR$UNITDIR/pgregent.service"
 unit pgregent | sed 's,pgregent\.yml,%i.yml,; s,^Description=pgregent,&: %i,' >"$DESTDIR$UNITDIR/pgregent@.service"
 unit pgregent-witness >"$DESTDIR$UNITDIR/pgregent-witness.service"
 chmod 644 "$DESTDIR$UNITDIR/pgregent-witness.service" "$DESTDIR$UNITDIR/pgregent.service" "$DESTDIR$UNITDIR/pgregent@.service"
+for file in conf/packaging/pgregent-journal*; do put "$file" "$DESTDIR$UNITDIR"; done
 
 # The packages set MAN_SUFFIX=.gz: their own tools would not rename a link to a page of another package.
 suffix=${MAN_SUFFIX:-}

@@ -17,12 +17,14 @@
 
 enum { EXIT_OK, EXIT_WARNING, EXIT_CRITICAL, EXIT_NO_READER = 128 + SIGPIPE };
 
-#define SCREEN_BYTES	(4 * 1024 * 1024)
-#define CELL_BYTES	1024
-#define INDENT		12
-#define SLOTS_SHOWN	10
-#define WATCH_DEFAULT_S 2
-#define WATCH_MAX_S	86400
+#define SCREEN_BYTES	    (4 * 1024 * 1024)
+#define CELL_BYTES	    1024
+#define INDENT		    12
+#define SLOTS_SHOWN	    10
+#define SUBSCRIPTIONS_SHOWN 10
+#define LAG_FRESH_MS	    5000
+#define WATCH_DEFAULT_S	    2
+#define WATCH_MAX_S	    86400
 
 static json_t *cell(const struct buf *text)
 {
@@ -243,6 +245,47 @@ static void print_slots(const json_t *leader)
 			json_array_size(slots));
 }
 
+static void add_subscription(const json_t *s, struct buf *text)
+{
+	buf_addf(text, "%s in database %s: %s", member_str(s, "name"), member_str(s, "database"),
+		member_str(s, "state"));
+	if (json_path_int(s, "tables_ready") < json_path_int(s, "tables"))
+		buf_addf(text, ", %lld of %lld tables done",
+			(long long)json_path_int(s, "tables_ready"),
+			(long long)json_path_int(s, "tables"));
+	if (json_is_integer(json_object_get(s, "lag_bytes"))) {
+		buf_adds(text, ", lag ");
+		text_of_bytes(json_path_int(s, "lag_bytes"), text);
+	} else if (json_is_true(json_object_get(s, "enabled"))) {
+		buf_adds(text, ", lag unknown");
+	}
+	if (json_path_int(s, "lag_age_ms") > LAG_FRESH_MS) {
+		buf_adds(text, " ");
+		text_of_duration(json_path_int(s, "lag_age_ms"), text);
+		buf_adds(text, " ago");
+	}
+	if (json_path_str(s, "reason") != NULL)
+		buf_addf(text, ": %s", member_str(s, "reason"));
+}
+
+/* Those that are stuck come first. */
+static void print_subscriptions(const json_t *leader)
+{
+	const json_t *all = json_object_get(leader, "subscriptions");
+	size_t shown = 0, count = json_array_size(all);
+	for (size_t i = 0; i < 2 * count && shown < SUBSCRIPTIONS_SHOWN; i++) {
+		const json_t *s = json_array_get(all, i % count);
+		AUTO(buf) text = BUF_INIT(SCREEN_BYTES);
+		if (str_eq(member_str(s, "state"), "stuck") != (i < count))
+			continue;
+		add_subscription(s, &text);
+		text_paragraph(
+			COLOUR_NONE, shown++ == 0 ? "Subscribes:" : "", INDENT, buf_str(&text));
+	}
+	if (shown < count)
+		printf("%*sand %zu more; --format json lists them\n", INDENT, "", count - shown);
+}
+
 static void add_pool(const json_t *member, const char *kind, struct buf *text)
 {
 	const json_t *pool = json_object_get(json_object_get(member, "pooler"), kind);
@@ -311,6 +354,7 @@ static void print_status(const json_t *status)
 	print_archive(leader);
 	print_verification(status, leader);
 	print_slots(leader);
+	print_subscriptions(leader);
 	print_poolers(status);
 	print_vip(status);
 }

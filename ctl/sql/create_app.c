@@ -40,7 +40,9 @@ static const char state_sql[] =
 	" (SELECT coalesce(shobj_description(oid, 'pg_authid'), '') FROM pg_roles"
 	" WHERE rolname = $1::text::name), (SELECT pg_get_userbyid(datdba) FROM pg_database"
 	" WHERE datname = $2::text::name), EXISTS (SELECT FROM pg_database"
-	" WHERE datname = $2::text::name AND " APP_DATABASE_IS_CLOSED ")";
+	" WHERE datname = $2::text::name AND " APP_DATABASE_IS_CLOSED "),"
+	" EXISTS (SELECT FROM pg_authid WHERE rolname = $1::text::name AND rolcanlogin"
+	" AND rolpassword LIKE 'md5%' AND NOT (rolsuper OR rolreplication))";
 /* Release 0.4.0 wrote only the comment. Such a role is ours unless somebody else can have made it:
  * an older role with CREATEROLE, or one that administers it. */
 static const char forger_sql[] =
@@ -125,11 +127,20 @@ static void plan(struct run *r, bool new_password)
 		     "create the application at the primary site");
 	if (!str_eq(PQgetvalue(state, 0, 1), "t"))
 		fail("A name is longer than %d bytes in the server's encoding", NAME_BYTES_MAX);
-	if (!r->creates_role && !str_eq(mark, MARK) && !str_eq(mark, MARK_UNSHOWN))
+	/* A role from an old server's dump needs a new password before it can log in. Its comment
+	 * would be overwritten, so it must have none. */
+	bool has_md5 = str_eq(PQgetvalue(state, 0, 5), "t");
+	bool adopts = has_md5 && new_password && mark[0] == '\0';
+	if (!r->creates_role && !adopts && !str_eq(mark, MARK) && !str_eq(mark, MARK_UNSHOWN))
 		fail("The role %s exists, and create-app has not created it. Nothing was changed; "
-		     "choose another name",
-			r->app.role);
-	refuse_forged_role(r);
+		     "choose another name%s",
+			r->app.role,
+			!has_md5 ? ""
+			: mark[0] == '\0'
+				? ", or replace its MD5 password with --new-password"
+				: ", or replace its MD5 password with \\password in psql");
+	if (!adopts)
+		refuse_forged_role(r);
 	if (r->database_exists && !str_eq(owner, r->app.role))
 		fail("The database %s exists, and belongs to the role %s. Nothing was changed; "
 		     "name another one with --database",

@@ -54,7 +54,7 @@ allowed() { # file -> regular expressions, separated by spaces, for the start of
 	worker/requests/*) echo "common/ worker/base/ worker/store/ worker/peers/ worker/server/ worker/ha/ worker/postgres/ worker/pooler/ worker/requests/" ;;
 	worker/checks/*) echo "common/ worker/(base|store|peers|server|config|postgres|requests|fast_failover|checks)/" ;;
 	worker/notify/*) echo "common/ worker/(base|store|peers|notify)/ worker/oneshot/deliver.h worker/postgres/config/syncfs.h" ;;
-	worker/explain/*) echo "common/ worker/(base|store|peers|server|config|ha|postgres|requests|fast_failover|vip|notify|explain)/ worker/oneshot/check_start.h" ;;
+	worker/explain/*) echo "common/ worker/(base|store|peers|server|config|ha|postgres|requests|fast_failover|vip|notify|explain)/ worker/oneshot/check_(start|subscription).h" ;;
 	worker/publish/*) echo "common/ worker/(base|store|peers|server|ha|postgres|requests|fast_failover|explain|publish)/" ;;
 	worker/oneshot/*) echo "common/ worker/config/config.h worker/postgres/ worker/oneshot/" ;;
 	worker/*) echo "common/ worker/[^/]*$ worker/(base|store|peers|pooler|server|config|requests|checks|explain|publish|oneshot|ha|postgres)/" ;;

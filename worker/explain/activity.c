@@ -9,6 +9,7 @@
 #include "common/core/utf8.h"
 #include "common/ext/json.h"
 #include "worker/explain/explain.h"
+#include "worker/explain/md5_roles.h"
 #include "worker/server/health/checksums.h"
 
 #define XID_AGE_WARNING	  1600000000 /* where VACUUM enters its failsafe mode */
@@ -170,6 +171,8 @@ const char activity_query[] =
 	" AND datconnlimit <= ((SELECT jsonb_object_agg(datid, n) FROM (SELECT datid, count(*) AS n"
 	" FROM a WHERE backend_type = 'client backend' AND datid IS NOT NULL GROUP BY 1) u)"
 	" ->> d.oid::text)::int) ORDER BY datname LIMIT 1),"
+	"'subscriptions', (" SUBSCRIPTIONS_SQL "),"
+	"'md5', (" MD5_ROLES_SQL "),"
 	"'hba', (" HBA_REJECTS "),"
 	"'replication', (SELECT json_build_object('reason', format("
 	"'role %I streams WAL now, but has lost %s, so no standby could connect again', rolname,"
@@ -336,6 +339,7 @@ void activity_take(struct explain *ex, json_t *sample)
 	json_decref(v->activity);
 	v->activity = sample;
 	v->activity_ms = v->asked_ms;
+	subscriptions_take(ex, json_object_get(sample, "subscriptions"));
 	if (pid == 0)
 		return;
 	/* A standby's statistics say nothing about the application. */
@@ -363,6 +367,20 @@ static void hold_if_found(struct explain *ex, const char *key, enum entry_id id)
 			.reason = json_path_str(row, "reason"),
 			.setting = json_path_str(row, "setting"),
 			.state = json_path_str(row, "state"), .duration_ms = ms < 0 ? -ms : ms);
+}
+
+static void detect_md5_passwords(struct explain *ex)
+{
+	const char *pooler = json_path_str(ex->server->pooler->set.section, "parameters.auth_type");
+	bool by_pooler = pooler != NULL && str_eq_nocase(pooler, "scram-sha-256");
+	const json_t *row = json_path(ex->vitals.activity, by_pooler ? "md5.all" : "md5.rejected");
+	char rule[64];
+	snprintf(rule, sizeof(rule), "line %d of pg_hba.conf", (int)number(row, "line"));
+	if (row != NULL)
+		condition_holds(&ex->conditions, CONDITION_MD5_PASSWORD_REJECTED,
+			.role = json_path_str(row, "role"), .count = number(row, "count"),
+			.setting = json_path_str(row, "others"),
+			.reason = by_pooler ? "the pooler's auth_type" : rule);
 }
 
 static void detect_wraparound(struct explain *ex)
@@ -394,6 +412,7 @@ void detect_activity(struct explain *ex)
 	hold_if_found(ex, "closed", CONDITION_DATABASE_REFUSES_SESSIONS);
 	hold_if_found(ex, "login", CONDITION_ROLE_CANNOT_LOG_IN);
 	hold_if_found(ex, "hba", CONDITION_HBA_REJECTS_CLIENTS);
+	detect_md5_passwords(ex);
 	hold_if_found(ex, "replication", CONDITION_REPLICATION_LOGIN_FAILS);
 	/* The agent itself sets the password of the pooler's role. */
 	if (v->password.role[0] != '\0' && !str_eq(v->password.role, ex->server->pooler->set.user))
@@ -415,5 +434,6 @@ void detect_activity(struct explain *ex)
 			: CONDITION_PASSWORD_EXPIRED);
 	if (settings_sync_mode(&ex->g->set) != SYNC_OFF)
 		hold_if_found(ex, "weak_commit", CONDITION_SOME_COMMITS_NOT_SYNCHRONOUS);
+	detect_subscriptions(ex);
 	detect_wraparound(ex);
 }

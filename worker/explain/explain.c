@@ -47,6 +47,7 @@ void explain_update(struct explain *ex)
 	detect_backup(ex);
 	detect_verification(ex);
 	detect_vitals(ex);
+	subscriptions_publish(ex);
 	detect_start_fault(ex);
 	if (notify_failure(ex->notify) != NULL)
 		condition_holds(&ex->conditions, CONDITION_NOTIFICATION_FAILS,

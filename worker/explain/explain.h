@@ -5,6 +5,7 @@
 #include "common/status/catalogue.h"
 #include "worker/config/config.h"
 #include "worker/explain/conditions.h"
+#include "worker/explain/subscriptions.h"
 #include "worker/fast_failover/fast_failover.h"
 #include "worker/notify/notify.h"
 #include "worker/peers/etcd_nodes.h"
@@ -122,6 +123,7 @@ struct explain {
 	struct race_notes race;
 	struct vitals vitals;
 	struct start_check start_check;
+	struct subscriptions subscriptions;
 	struct verdict verdict;
 	char notes[FIELD_TEXT_BYTES];	   /* of the HA cycle in progress */
 	char last_notes[FIELD_TEXT_BYTES]; /* of the last complete one */

@@ -208,6 +208,7 @@ static void add_postgres(const struct explain *ex, json_t *out)
 				     ? json_path_int(ex->vitals.sample, "waiting_commits")
 				     : 0));
 	json_object_set_new(out, "slots", json_array());
+	json_object_set_new(out, "subscriptions", subscriptions_describe(ex));
 	json_object_set_new(out, "archive", archive_of(ex));
 	json_object_set_new(out, "backups", backup_report(srv));
 	json_object_set_new(out, "verification", verification_report(srv));
@@ -359,7 +360,7 @@ void report_facts_arrived(struct explain *ex)
 		!database_check_ends_soon(ex->server) && !etcd_nodes_are_asked(ex->etcd_nodes) &&
 		!remote_primary_is_asked(ex->server) && !ex->store->write_test_due &&
 		!vip_check_runs(ex->vip_check) && !ex->start_check.co.active &&
-		!forecaster_polls(ex->forecaster))
+		!ex->subscriptions.co.active && !forecaster_polls(ex->forecaster))
 		respond_to_all(&ex->g->loop, ex);
 }
 
@@ -387,6 +388,7 @@ bool report_request(struct explain *ex, const struct ipc_msg *m)
 		return true;
 	if (f->valid && now_ms - f->asked_at_ms >= FRESH_MS)
 		probe_ask(&ex->server->probe);
+	ex->subscriptions.requested_ms = now_ms;
 	if (now_ms - ex->vitals.asked_ms >= FRESH_MS)
 		vitals_ask(ex);
 	explain_check_installed(ex, 0);

@@ -267,6 +267,8 @@ static json_t *member_doc(const struct publish *pb)
 	if (pb->etcd_nodes->count > 0)
 		json_object_set_new(o, "etcd_nodes", etcd_nodes_describe(pb->etcd_nodes));
 	hang_describe(pb->server, o);
+	if (*pb->subscriptions != NULL)
+		json_object_set(o, "subscriptions", *pb->subscriptions);
 	if (*pb->verdict != NULL)
 		json_object_set(o, "health", *pb->verdict);
 	describe_conditions(pb, CONDITIONS_ALL, o);

@@ -12,6 +12,7 @@ struct publish {
 	const struct server *server;
 	const struct requests *requests;
 	const struct conditions *conditions;
+	json_t *const *subscriptions;	      /* of subscriptions.h; may hold NULL */
 	json_t *const *told, *const *verdict; /* of notify.h and explain.h; each may hold NULL */
 	const bool *has_commit_module, *would_start;
 	const struct etcd_nodes *etcd_nodes;

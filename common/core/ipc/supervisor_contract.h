@@ -23,6 +23,7 @@ enum job_flags {
 				       and never beside it */
 	JOB_DATA_DIR = 1u << 4, /* fills or changes the data directory: nobody else may meanwhile.
 				   Dies with us as well */
+	JOB_ROUTINE = 1u << 5,	/* it runs all the time, so its start and end are logged at DEBUG */
 };
 
 enum order_kind {

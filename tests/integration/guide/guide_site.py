@@ -115,8 +115,9 @@ class Site:
                 shutil.copy(program(name), machine.vacated("/usr/bin/" + name))
             for path in glob.glob(BUILD + "/pgregent-*"):
                 shutil.copy(path, machine.vacated("/usr/lib/pgregent/" + os.path.basename(path)))
-            unit = pathlib.Path(ROOT, "conf/packaging/pgregent.service").read_text()
-            machine.write("/usr/lib/systemd/system/pgregent.service", unit.replace("/usr/local/bin", "/usr/bin"))
+            for name in ("pgregent.service", "pgregent-journal.socket", "pgregent-journal@.service"):
+                unit = pathlib.Path(ROOT, "conf/packaging", name).read_text()
+                machine.write("/usr/lib/systemd/system/" + name, unit.replace("/usr/local/bin", "/usr/bin"))
             machine.ok("systemctl", "daemon-reload")
         elif package == "postgresql-18":
             machine.link("/usr/lib/postgresql/18", os.path.realpath(fetched("pg18", "usr/lib/postgresql/18")))

@@ -80,6 +80,22 @@ def test_status_knows_what_a_boot_would_lack(m):
     lacks_nothing()
 
 
+def test_status_finds_the_error_of_a_subscription_in_the_journal(m):
+    m.ok("sh", "-ec", " ".join(INIT) + "; pgregentctl edit-config --force -s ttl=30 -s retry_timeout=10")
+    m.ok("pg_createcluster", "--start", "--port", "5440", "-o", "ssl=off", "-o", "wal_level=logical", str(MAJOR), "old", "--", "--no-sync")
+    table = "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)"
+    m.ok(*psql(), "-p", "5440", "-c", table, "-c", "CREATE PUBLICATION p FOR TABLE t")
+    m.ok(*psql(), "-p", "5432", "-c", table, "-c", "CREATE SUBSCRIPTION move CONNECTION 'host=/run/postgresql port=5440' PUBLICATION p")
+
+    def status():
+        return " ".join(m.run("pgregentctl", "status").stdout.split())
+    wait_until(lambda: "is stuck: duplicate key value violates" in status(), 90, lambda: status() + m.ok("journalctl", "-n", "30"), every=1)
+    assert m.ok("stat", "--format", "%U %a", "/run/pgregent-journal.socket") == "postgres 600\n"
+    m.ok(*psql(), "-p", "5432", "-c", "TRUNCATE t")
+    wait_until(lambda: "move in database postgres: following, lag " in status(), 90, status, every=1)
+    assert "pgregent-journal@" not in m.ok("journalctl", "--quiet")
+
+
 def test_init_turns_unused_servers_off_and_the_manual_uninstalls(m):
     start_servers(m)
     assert "cannot write to the backup repository" in refusal(m, *INIT, "--backup", "/nowhere")

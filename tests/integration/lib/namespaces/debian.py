@@ -47,7 +47,7 @@ def build_package(directory: str | pathlib.Path, version: str) -> str:
         name = os.path.basename(path)
         subprocess.run(["strip", "--strip-debug", "-o", tree / ("usr/lib/pgregent" if "-" in name else "usr/bin") / name, path],
                        check=True, timeout=120)
-    for unit in PACKAGING.glob("*.service"):
+    for unit in (*PACKAGING.glob("*.service"), *PACKAGING.glob("*.socket")):
         (tree / "lib/systemd/system" / unit.name).write_text(unit.read_text().replace("/usr/local/bin", "/usr/bin"))
     for name in ("postinst", "prerm", "postrm"):
         template = (PACKAGING / f"debian/pgregent.{name}").read_bytes()
