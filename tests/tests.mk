@@ -283,6 +283,7 @@ chaos-network: ## 500 network faults and power cuts on three hosts, on every DCS
 LIFE_NEEDS := $(patsubst %,$(DEBS)/%.ready,pg13 pg17 pg18 pgbackrest-newest seaweedfs) $(SERVERS)-servers
 LIFE_NEEDS += $(if $(FAST),$(patsubst %,build/module/%/pgregent_commits.so,15 17 18))
 run_life = PGREGENT_BUILD=$(1) tests/life/run.py $(if $(JOBS),--jobs $(JOBS)) $(if $(TTL),--ttl $(TTL)) $(if $(V),--verbose) $(if $(FAST),--fast-failover $(FAST)) $(if $(VIP),--vip) \
+	$(if $(SUBSCRIPTION),--subscription $(SUBSCRIPTION)) $(if $(SLOT),--slot $(SLOT)) \
 	$(if $(BUSY),--busy $(BUSY))
 life: deps-install ## random commands and faults on a cluster of pgregent init; as root; SEED=n LIVES=30 STEPS=30 SITES=2 BUSY=1 V=1
 	@$(MAKE) --no-print-directory SAN=0 $(if $(PGREGENT_BUILD),,all) $(LIFE_NEEDS)

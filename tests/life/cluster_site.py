@@ -17,6 +17,7 @@ from life import application, background, disks
 from life.application import DATABASE, TEMPLATE, Session, Writer
 from life.hosts import Host, Transcript
 from life.ledger import EMPTY, Ledger, Loss, Violation
+from life.publisher import Publisher
 from life.repository import BRIDGE, Bucket, Directory
 from life.subscriber import Subscriber
 from life.variation import Variation
@@ -54,6 +55,7 @@ class Site:
         self.machines: list[Host] = []  # all that the life has had
         self.disks_obstacle, self.step = disks.obstacle(variation.file_system), 0
         self.subscriber: Subscriber | None = None
+        self.publisher: Publisher | None = None
         self.writer = Writer(self.ledger, self.addresses, lambda: self.claims("writes"), variation.large_objects)
         self.cluster = background.Cluster(self)
         self.prober: commit_probe.Prober | None = None
@@ -91,7 +93,7 @@ class Site:
         self.stack.close()
 
     def stop_background(self) -> None:
-        for each in filter(None, (self.busy, self.prober)):
+        for each in filter(None, (self.busy, self.prober, self.publisher)):
             each.stop()
 
     def end_background(self) -> None:
@@ -257,7 +259,11 @@ class Site:
         if self.variation.witness:
             self.expect_quorum_commit()
         if self.variation.subscriber:
-            self.subscriber = Subscriber(self.new_machine())
+            self.subscriber = Subscriber(self.new_machine(), self.variation.consumers_slot)
+        if self.variation.subscription:
+            self.publisher = Publisher(self.new_machine())
+            self.writer.other_turns.append(self.publisher.turn)
+            self.publisher.start()
         self.ledger.sent(DATABASE, EMPTY, 0)
         self.ledger.acknowledge(DATABASE, EMPTY, 0)
         self.writer.start()

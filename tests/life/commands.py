@@ -17,6 +17,12 @@ from features.pg_upgrade_rig import programs_of
 BEGAN = re.compile(r"Each member restores|Stopping the primary|(preparing|reverting|finishing): |Step 1 of|Backing up|Restoring the|Removed node|"
                    r"safely repeat|removed the old|details: 5\d\d|status code=5\d\d|not accessible|not respond|status unknown|may still take effect|"
                    r"temporary copy")
+ALLOW_SLOT_LOSS = "--allow-slot-loss"
+GUARDS_SLOTS = re.compile(r"switchover --candidate|restart \S+ --rolling|restore --(to|undo)(?!.*--(check|copy))|pg-upgrade --(to|back)(?!.*--check)")
+
+
+def guards_slots(words: list | tuple) -> bool:
+    return bool(GUARDS_SLOTS.search(" ".join(map(str, words))))
 
 
 def was_refused(command: Command) -> bool:
@@ -36,7 +42,9 @@ class Order:
 
 
 def ctl(site: Site, *words: object, **more) -> Order:
-    return Order(site.any_node(), ["pgregentctl", *words], **more)
+    """Some users accept the loss of a logical slot at once, and the others after a refusal."""
+    allows = bool(site.subscriber) and guards_slots(words) and site.rng.random() < 0.5
+    return Order(site.any_node(), ["pgregentctl", *words, *[ALLOW_SLOT_LOSS] * allows], **more)
 
 
 def says_success(command: Command) -> bool:

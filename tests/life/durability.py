@@ -18,7 +18,7 @@ from failures import busy_database, commit_probe
 from failures.busy_database import held, titled
 
 WEIGHTS = {"promotion_with_busy_checkpointer": 3, "standbys_return_to_busy_checkpointer": 2.5, "former_leader_returns_early": 2.5,
-           "power_cut_during_bulk_load": 2, "agents_stop": 7}
+           "power_cut_during_bulk_load": 2, "power_cut_while_standbys_lag": 3, "agents_stop": 7}
 BULK_MB = 44  # well beyond the maximum_lag_on_failover of init
 # A busy machine needs more than a life's ttl to start a cluster, so the step that must not wait for a lease gets a long one.
 LONG_TTL, PROMPT_S = 90, 75
@@ -167,6 +167,19 @@ class Durability:
         site.counts["bulk load under Failover: " + ("yes" if promised else "no"), "done"] += 1
         if promised:
             self.expect_failover(leader)
+        self.judge.settle()
+        return True
+
+    def power_cut_while_standbys_lag(self) -> bool:
+        """The leader still reaches the publisher, so a subscription that does not wait confirms rows that the failover loses."""
+        site, leader = self.site, self.site.leader
+        if not site.publisher or not self.whole_cluster(3) or not site.claims("failover"):
+            return False
+        self.note(f"the WAL streams of {leader.name} are cut")
+        with site.busy.paused(), site.network.streams_cut(leader.address):
+            time.sleep(self.rng.choice([1.5, 2.5]))
+            leader.cut()
+        self.expect_failover(leader)
         self.judge.settle()
         return True
 

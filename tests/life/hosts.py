@@ -48,6 +48,9 @@ class Transcript:
         with open(self.path) as f:
             return f.read()
 
+    def this_step(self) -> str:
+        return re.split(r"(?m)^# \S+ step \d+: ", self.text())[-1]
+
 
 class Command:
     """It runs in the background. Its standard input stays open, so a question waits for answer()."""

@@ -1,6 +1,5 @@
 """After each step: wait until the cluster has recovered, as a DBA would with the manual, and compare every member with the ledger."""
 import contextlib
-import json
 import re
 import shlex
 import time
@@ -13,7 +12,8 @@ from life.application import DATABASE, POOLER, TABLES, UNLOGGED_ROWS, Session, t
 from life.cluster_site import Site
 from life.hosts import Host
 from life.ledger import ABSENT, Violation, difference
-from basics.util import wait_until
+from life.subscription_judge import SubscriptionJudge
+from life.waiting import NotYet, conditions, within
 
 PATIENCE, BOUND = 25, 240  # seconds beyond ttl: until the advice of `why` is followed, and until the life fails
 AGENT_RESTARTS_MAX = 3
@@ -23,23 +23,8 @@ CURE = re.compile(rf"pgregentctl (reinit{CLUSTER} node\d+|reload{CLUSTER}(?: nod
 UNSETTLED = ("preparing", "upgrading", "switching", "reverting", "finishing")
 
 
-class NotYet(Exception):
-    pass
-
-
 def phase_in(text: str) -> str | None:
     return (found := re.search(r", phase (\w+):", text)) and found[1]
-
-
-def conditions(host: Host) -> list[dict]:
-    return json.loads(host.run("pgregentctl", "status", "--format", "json").stdout or "{}").get("conditions", [])
-
-
-def within(seconds: float, condition, what: str, every: float = 0.1):
-    try:
-        return wait_until(condition, seconds, what, every)
-    except AssertionError as e:
-        raise NotYet(str(e)) from None
 
 
 class Judge:
@@ -93,6 +78,8 @@ class Judge:
             self.check_unlogged(unlogged_kept_on is site.leader)
             self.write(databases)
             self.check_subscriber()
+            if site.publisher:
+                SubscriptionJudge(self).check()
         self.check_settings()
         self.check_archive()
         self.check_background()
@@ -293,15 +280,28 @@ class Judge:
             within(20, lambda: subscriber.has(self.ledger, head) or subscriber.stopped_with_error(), "the subscriber catches up or fails", 0.5)
             if subscriber.has(self.ledger, head):
                 return
+            self.check_slot_is_named_as_lost()
             site.counts["subscriber stops with an error", "done"] += 1
             subscriber.unsubscribe()
+            site.sql(f"SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name = '{subscriber.slot}' "
+                     "AND slot_type = 'physical'")
         subscriber.slots += 1
+        if subscriber.creates_slot:
+            subscriber.subscribe(addresses, len(self.ledger.transactions) + 1)
+            return
         subscriber.define_slot(site.leader)
         with self.session(site.leader) as s:
             query = f"SELECT 1 FROM pg_replication_slots WHERE slot_name = '{subscriber.slot}' AND confirmed_flush_lsn IS NOT NULL"
             within(30, lambda: s.rows(query), "the leader creates the logical slot")
         subscriber.subscribe(addresses, len(self.ledger.transactions) + 1)
         raise NotYet("the standbys restart to copy the new logical slot")
+
+    def check_slot_is_named_as_lost(self) -> None:
+        """A cluster from a backup has no record of the slots."""
+        site, slot = self.site, self.site.subscriber.slot
+        if "--from-backup" not in site.transcript.this_step():
+            within(15, lambda: any(c["name"] in ("slot_lost", "slot_invalidated") and f"slot {slot} " in c["message"]
+                                   for c in conditions(site.leader)), f"the subscriber fails, and status names its slot {slot}", 1)
 
     def check_archive(self) -> None:
         """The present is recoverable, and the past that was recoverable still is: no life outlasts a retention."""

@@ -51,11 +51,14 @@ def live(seed: int, script: str | None, options: argparse.Namespace) -> Result:
     name, began, rng = script or f"seed {seed}", time.monotonic(), random.Random(seed)
     base = tempfile.mkdtemp(prefix=f"life-{script or seed}.", dir=options.dir)
     os.chmod(base, 0o755)
-    variation, steps = SCRIPTS[script] if script else (Variation.of(rng).with_load(seed),
+    variation, steps = SCRIPTS[script] if script else (Variation.of(rng).with_load(seed).with_logical_replication(seed),
                                                        [(step, {}) for step in options.do or [None] * options.steps])
     variation = variation.with_both_options(options.fast_failover) if options.fast_failover else variation
     variation.one_address = options.vip
     variation.busy = variation.busy if options.busy is None else bool(options.busy)
+    variation.subscription = variation.subscription if options.subscription is None else bool(options.subscription)
+    if options.slot:
+        variation.subscriber, variation.consumers_slot = options.slot != "none", options.slot == "consumers"
     variation = variation.with_second_site(rng) if options.sites == 2 and not script else variation
     with Site(base, variation, seed, rng, options.ttl, options.verbose) as site:
         result, life = Result(name, "", site.counts), (TwoSites if variation.second_site_nodes else Life)(site)
@@ -135,6 +138,8 @@ def parse() -> argparse.Namespace:
     parser.add_argument("--sites", type=int, choices=(1, 2), default=1, help="2: with a standby site")
     parser.add_argument("--vip", action="store_true", help="with the pooler and the virtual IP of init")
     parser.add_argument("--busy", type=int, choices=(0, 1), help="with a busy database, or without; default: as the seed draws it")
+    parser.add_argument("--subscription", type=int, choices=(0, 1), help="with a subscription to a publisher outside, or without; default: as drawn")
+    parser.add_argument("--slot", choices=("none", "permanent", "consumers"), help="of a subscriber outside; default: as drawn")
     parser.add_argument("--fast-failover", metavar="TIME", help="with that short lease, and with protect_commits")
     parser.add_argument("--dir", default="/dev/shm" if shutil.disk_usage("/dev/shm").free > 8 << 30 else "/tmp")
     parser.add_argument("--keep", action="store_true", help="keep the disks of a failed life, not only its logs")

@@ -41,6 +41,7 @@ COMMIT_REGRESSIONS = {
     "busy_checkpointer_at_return": script("standbys_return_to_busy_checkpointer"),
     "diverged_standby": script(*["former_leader_returns_early"] * 3, probes=True),
     "bulk_load": script("power_cut_during_bulk_load"),
+    "subscription_at_failover": script("power_cut_while_standbys_lag", subscription=True),
     "asynchronous_stop": script(("agents_stop", {"who": "all", "asynchronous": True, "start": "leader late", "worst": True})),
     "prompt_start": script(("agents_stop", {"who": "all", "asynchronous": False, "start": "prompt", "worst": True})),
 }
@@ -50,7 +51,7 @@ EXPECTED_VIOLATIONS = {"subscriber_behind_at_exchange": "the subscriber has tran
                        "stopped_site_starts": "although it could reach the promoted site", "two_primaries": "stops writing",
                        "busy_checkpointer_at_promotion": ALONE, "busy_checkpointer_at_return": ALONE, "diverged_standby": ALONE,
                        "bulk_load": '"Failover: yes", and there was none', "asynchronous_stop": "no loss was announced",
-                       "prompt_start": "after a clean stop and start"}
+                       "prompt_start": "after a clean stop and start", "subscription_at_failover": "has the publisher's transaction"}
 SITES = script(("data_replaced", {"how": "restore"}), ("data_replaced", {"how": "upgrade"}), ("standby_site_lost", {"how": "power"}), "site_returns",
                ("primary_site_lost", {"how": "power"}), ("site_returns", {"cut_off": True, "prevails": False}), ("exchange", {"between": "blackout"}),
                "standby_site_replaced", **SMALL_SITES)

@@ -13,7 +13,7 @@ import yaml
 from life import commands, durability, mistakes
 from life.application import DATABASE, POOLER, TEMPLATE, Session
 from life.cluster_site import Site
-from life.commands import Order, was_refused
+from life.commands import ALLOW_SLOT_LOSS, Order, was_refused
 from life.hosts import COMMAND_BOUND, Command, Host
 from life.judge import Judge
 from life.ledger import ABSENT, EMPTY, Loss, Violation
@@ -126,9 +126,20 @@ class Life(mistakes.Mistakes, durability.Durability):
         command = order.host.begin(*order.words)
         command.answer("y\n")
         outcome = self.conclude(name, order, command)
+        subscriber = self.site.subscriber
+        slot = subscriber and subscriber.slot
+        if outcome == "refused" and subscriber and ALLOW_SLOT_LOSS in command.output and ALLOW_SLOT_LOSS not in order.words:
+            self.settle_after((order, command), keeps_unlogged=True)
+            if order.effect and order.effect():
+                raise Violation(f"{command.line} was refused, and had its effect")
+            command = order.host.type(*order.words, ALLOW_SLOT_LOSS, answer="y\n")
+            outcome = self.conclude(name, order, command)
         if order.promised and outcome != "done":
             raise Violation(f"{command.line} should have worked, and {'was refused' if outcome == 'refused' else 'failed'}: {command.output[-500:]}")
         self.settle_after((order, command), keeps_unlogged=order.keeps_unlogged and outcome == "done" or outcome == "refused")
+        if subscriber and subscriber.slot != slot and outcome == "done" and commands.guards_slots(order.words) \
+                and ALLOW_SLOT_LOSS not in command.line:
+            raise Violation(f"{command.line} was not refused, and the subscriber has lost its slot {slot}")
         if order.effect and outcome != "failed" and order.effect() != (outcome == "done"):
             raise Violation(f"{command.line} " + ("reported success without its effect" if outcome == "done" else "was refused, and had its effect"))
         return True
@@ -197,7 +208,7 @@ class Life(mistakes.Mistakes, durability.Durability):
         if not site.undisturbed():
             return False
         for words in (["demote-cluster", "--restore-command", "false"], ["promote-cluster"]):
-            command = site.any_node().type("pgregentctl", *words, "--force")
+            command = site.any_node().type("pgregentctl", *words, "--force", *[ALLOW_SLOT_LOSS] * bool(site.subscriber))
             site.counts[words[0], "done" if command.ok else "refused"] += 1
         self.judge.settle()
         return True

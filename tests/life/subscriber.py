@@ -1,4 +1,4 @@
-"""A PostgreSQL outside of the cluster that subscribes to the journal through a permanent logical slot."""
+"""A PostgreSQL outside of the cluster that subscribes to the journal through a permanent logical slot, or one that it creates itself."""
 import json
 import time
 
@@ -15,7 +15,8 @@ ERROR_PATIENCE = 12
 
 
 class Subscriber:
-    def __init__(self, host: Host) -> None:
+    def __init__(self, host: Host, creates_slot: bool) -> None:
+        self.creates_slot = creates_slot
         self.host, self.slots, self.first, self.behind_since = host, 0, None, None
         programs = programs_of(15)
         host.shell_as_postgres(f"{programs}/initdb -D {DATA} -N -A peer >/dev/null; {programs}/pg_ctl start -D {DATA} -l {DATA}.log -s "
@@ -50,10 +51,10 @@ class Subscriber:
         self.first = self.behind_since = None
 
     def subscribe(self, addresses: list[str], first: int) -> None:
-        """The slot exists, and every transaction from the number `first` on has to arrive. CREATE SUBSCRIPTION fails if it meets a standby
+        """Every transaction from the number `first` on has to arrive. CREATE SUBSCRIPTION fails if it meets a standby
         that is restarting to copy the slot, so the first address has to be the leader's."""
         self.type(f"CREATE SUBSCRIPTION s CONNECTION '{self.connection(addresses)}' PUBLICATION journal "
-                  f"WITH (create_slot = false, slot_name = {self.slot}, copy_data = false)")
+                  f"WITH (create_slot = {self.creates_slot}, slot_name = {self.slot}, copy_data = false)")
         self.first, self.addresses = first, addresses
 
     def follow(self, addresses: list[str]) -> None:

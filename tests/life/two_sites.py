@@ -12,12 +12,12 @@ from life import commands, durability, mistakes, stray_client
 from life.application import DATABASE, Session
 from life.cluster_site import SETUP_BOUND, Site
 from life.hosts import Command, Host
-from life.judge import conditions
 from life.ledger import ABSENT, Loss, Violation
 from life.repository import Directory
 from life.steps import Life
 from life.stray_client import StrayClients
 from life.two_sites_judge import TwoSitesJudge
+from life.waiting import conditions
 from basics.util import wait_until
 from features.one_address import VIP
 
@@ -219,6 +219,8 @@ class TwoSites:
 
     def change_role(self, site: Site, verb: str, *options: str) -> Command:
         command = site.any_node().type("pgregentctl", verb + "-cluster", *options, answer="y\n")
+        if not command.ok and site.subscriber and commands.ALLOW_SLOT_LOSS in command.output:
+            command = command.host.type("pgregentctl", verb + "-cluster", *options, commands.ALLOW_SLOT_LOSS, answer="y\n")
         site.counts[verb + "-cluster", "done" if command.ok else "refused"] += 1
         return command
 

@@ -2,8 +2,9 @@
 from life.application import DATABASE
 from life.cluster_site import Site
 from life.hosts import Host
-from life.judge import Judge, NotYet
+from life.judge import Judge
 from life.ledger import Violation
+from life.waiting import NotYet
 
 UPSTREAM = "SELECT pg_is_in_recovery(), (SELECT sender_host FROM pg_stat_wal_receiver WHERE status = 'streaming')"
 

@@ -19,6 +19,8 @@ class Variation:
     unlogged: bool = False
     large_objects: bool = False
     subscriber: bool = False
+    consumers_slot: bool = False  # the subscriber creates its slot itself, and the configuration does not name it
+    subscription: bool = False  # of the cluster, to a publisher outside
     adopted: bool = False
     witness: bool = False
     s3: bool = False
@@ -52,6 +54,11 @@ class Variation:
         rng = random.Random(f"load {seed}")
         return replace(self, probes=True, busy=rng.random() < 0.5, strict=rng.random() < 0.35)
 
+    def with_logical_replication(self, seed: int) -> "Variation":
+        rng = random.Random(f"logical replication {seed}")
+        subscription, consumers_slot = rng.random() < 0.5, rng.random() < 0.3
+        return replace(self, subscription=subscription, consumers_slot=consumers_slot, subscriber=self.subscriber or consumers_slot)
+
     def with_both_options(self, fast_failover: str) -> "Variation":
         """PostgreSQL 13 has no module for protect_commits."""
         return replace(self, fast_failover=fast_failover, protect_commits=self.majors[0] >= 14)
@@ -59,7 +66,7 @@ class Variation:
     def with_second_site(self, rng: random.Random) -> "Variation":
         """Each machine costs processor time, so the sites are small. A short lease needs three nodes."""
         nodes = 3 if self.fast_failover or self.witness else rng.choice([2, 3])
-        return replace(self, nodes=nodes, second_site_nodes=2, strict=False, shared_repository=rng.random() < 0.6,
+        return replace(self, nodes=nodes, second_site_nodes=2, strict=False, consumers_slot=False, shared_repository=rng.random() < 0.6,
                        subscriber=self.subscriber or rng.random() < 0.65)
 
     def path(self) -> list[str]:
