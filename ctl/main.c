@@ -153,7 +153,7 @@ static const struct opt create_app_opts[] = { { 'd', "database", NULL, true, NUL
 	{ 0, "driver", NULL, true, "libpq|jdbc|pgx|npgsql|node-postgres",
 		"Print the strings of this driver" },
 	JSON_FORMAT, HELP, END };
-static const struct opt demote_opts[] = { GROUP, FORCE, SLOT_LOSS,
+static const struct opt demote_opts[] = { GROUP, FORCE,
 	{ 0, "host", NULL, true, NULL, "Address of the remote node" },
 	{ 0, "port", NULL, true, NULL, "Port of the remote node" },
 	{ 0, "restore-command", NULL, true, NULL, "Command to restore WAL of the remote primary" },
@@ -163,7 +163,7 @@ static const struct opt demote_opts[] = { GROUP, FORCE, SLOT_LOSS,
 static const struct opt upgrade_opts[] = {
 	{ 0, "all", NULL, false, NULL, "Upgrade every agent on this node" }, HELP, END
 };
-static const struct opt pg_upgrade_opts[] = { FORCE, JSON_FORMAT, TERMINATE, SLOT_LOSS,
+static const struct opt pg_upgrade_opts[] = { FORCE, JSON_FORMAT, TERMINATE,
 	{ 0, "to", NULL, true, NULL, "The new major version" },
 	{ 0, "check", NULL, false, NULL, "Only check, and predict the pause" },
 	{ 0, "keep", NULL, true, NULL, "Replica that stays on the old version, or none" },
@@ -181,7 +181,7 @@ static const struct opt backup_opts[] = {
 	{ 'f', "format", NULL, true, "pretty|json", "For list: output format" },
 	{ 0, "force", NULL, false, NULL, "For new-repository and set-aside: do not ask" }, HELP, END
 };
-static const struct opt restore_opts[] = { FORCE, JSON_FORMAT, SLOT_LOSS,
+static const struct opt restore_opts[] = { FORCE, JSON_FORMAT,
 	{ 0, "to", NULL, true, NULL, "The target: a time, an LSN, a backup's label, or latest" },
 	{ 0, "timeline", NULL, true, NULL, "The timeline of the target, if not the usual one" },
 	{ 0, "copy", NULL, false, NULL, "Leave the cluster as it is, and start a temporary copy" },
@@ -216,7 +216,7 @@ static const struct opt doctor_opts[] = { GROUP, JSON_FORMAT, HELP, END };
 static const struct opt test_notify_opts[] = { JSON_FORMAT, HELP, END };
 static const struct opt report_opts[] = { GROUP,
 	{ 'o', "output", NULL, true, NULL, "Name of the archive; it must not exist" }, HELP, END };
-static const struct opt promote_opts[] = { GROUP, FORCE, SLOT_LOSS, HELP, END };
+static const struct opt promote_opts[] = { GROUP, FORCE, HELP, END };
 
 #define HEADING(text)                                                                              \
 	{                                                                                          \

@@ -16,7 +16,6 @@
 #include "ctl/follow.h"
 #include "ctl/terminal/interrupt.h"
 #include "ctl/operations.h"
-#include "ctl/slot_loss.h"
 
 #define MEMBER_KEYS_MS 40000
 #define SWITCH_TRIES   3
@@ -345,7 +344,6 @@ static int64_t begin(struct run *r, const char *target)
 	const json_t *member = member_to_lead(r, target);
 	check(r, member, body);
 	json_object_set_new(body, "action", json_string("start"));
-	slot_loss_pass_on(r->a, body);
 	json_object_set_new(body, RESTORE_OPTION_ONLY_CHECK, json_boolean(args_has(r->a, "check")));
 	if (args_has(r->a, "check"))
 		interrupt_catch();
@@ -400,9 +398,6 @@ static void restore(struct run *r)
 		       !args_has(r->a, "check");
 	if (restore_runs(&r->r) && !resumes)
 		show(r);
-	if (!args_has(r->a, "check") &&
-		(!restore_runs(&r->r) || (resumes && r->r.phase == RESTORE_PREPARING)))
-		slot_loss_refuse_new_data(r->c, r->a, &r->v, "The restore", false);
 	operations_ask(&r->v, resumes ? CMD_RESTORE_SWITCH : CMD_RESTORE, NULL);
 	int64_t id = resumes ? r->r.id : begin(r, target);
 	printf("Each member restores a copy beside its data. The cluster keeps serving.\n");
@@ -454,7 +449,6 @@ static const json_t *best_old_data(struct run *r, const json_t *body)
 
 static bool agrees_to_undo(const struct run *r, const char *member)
 {
-	slot_loss_refuse_new_data(r->c, r->a, &r->v, "The undo", false);
 	printf("%s will lead with the data that it had before the restore of %s.\n"
 	       "EVERY TRANSACTION committed since that restore WILL BE LOST.\n" UNLOGGED_NOTE,
 		member, backup_time(r->r.data_id / 1000 * 1000000).s);
@@ -496,7 +490,6 @@ static void undo(struct run *r)
 	if (!agrees_to_undo(r, member_str(member, "name")))
 		fail("Nothing was changed");
 	json_object_set_new(body, "action", json_string("start"));
-	slot_loss_pass_on(r->a, body);
 	switch_over(r, request(r, member, body));
 }
 

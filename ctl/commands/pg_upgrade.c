@@ -15,7 +15,6 @@
 #include "ctl/operations.h"
 #include "ctl/sites/other_site.h"
 #include "ctl/pg_upgrade_leader.h"
-#include "ctl/slot_loss.h"
 
 #define ROUTE		  "/pgregent/pg-upgrade"
 #define SHOW_MS		  3000
@@ -366,8 +365,6 @@ static void upgrade(struct run *r)
 			r->warnings > 0 ? ", with the warnings above" : "");
 		return;
 	}
-	/* pg_upgrade carries the logical slots of the primary from PostgreSQL 17 on. */
-	slot_loss_refuse_new_data(r->c, r->a, &r->v, "The upgrade", r->from >= 17);
 	put_format(question, sizeof(question), "Upgrade to PostgreSQL %s now?",
 		args_value(r->a, "to"));
 	confirm(r, question);
@@ -376,7 +373,6 @@ static void upgrade(struct run *r)
 	if (timeout_s != 0)
 		(void)json_object_set_new(body, "timeout", json_integer(timeout_s));
 	(void)json_object_set_new(body, "action", json_string("start"));
-	slot_loss_pass_on(r->a, body);
 	struct pg_upgrade written = request(r, primary, body);
 	follow(r, &written, PGU_NONE);
 	if (!pgu_is_new(&r->u))
@@ -433,7 +429,6 @@ static void back(struct run *r)
 	operations_ask(
 		&r->v, before == PGU_UPGRADED ? CMD_PG_UPGRADE_BACK : CMD_PG_UPGRADE_ABORT, NULL);
 	if (loses) {
-		slot_loss_refuse_new_data(r->c, r->a, &r->v, "Going back", false);
 		print_loss(r);
 	} else if (json_is_true(json_object_get(r->f.state, "abort_loses_commits"))) {
 		loses = true;
@@ -444,7 +439,6 @@ static void back(struct run *r)
 	if (loses)
 		confirm(r, "Go back to the old version?");
 	json_auto_t *body = json_pack("{s:s,s:b}", "action", "back", "lose_writes", loses);
-	slot_loss_pass_on(r->a, body);
 	follow_back(r, request(r, json_array_get(members(r), r->f.asked), body), before);
 }
 

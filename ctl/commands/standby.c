@@ -320,7 +320,7 @@ static void change_role(struct role_change *r, const struct args *a, json_t *sta
 	printf("Current cluster topology\n");
 	members_print(&v, TABLE_PRETTY, false, false);
 	check_other_site(r, &v);
-	role_change_check_loss(r->c, a, &v, r->demote, r->verdict == SITE_HANDS_OVER);
+	role_change_print_loss(r->c, &v, r->demote, r->verdict == SITE_HANDS_OVER);
 	if (!r->demote)
 		printf("If no member wins the leader race within ttl, this command fails over to "
 		       "the member with the most WAL.\n");

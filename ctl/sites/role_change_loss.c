@@ -6,18 +6,33 @@
 #include "common/status/status.h"
 #include "ctl/explain/gather.h"
 #include "ctl/explain/text.h"
-#include "ctl/slot_loss.h"
 
-#define TEXT_BYTES 8192
+#define TEXT_BYTES  8192
+#define SLOTS_SHOWN 20
+
+static void add_logical(json_t *names, const char *name, const json_t *slot)
+{
+	if (str_eq(json_path_str(slot, "type"), "logical") ||
+		json_object_get(slot, "plugin") != NULL)
+		json_object_set_new(names, name, json_true());
+}
 
 /* Returns an object with the names as keys. The members of an earlier release report none of the
  * remote primary's, and status may be NULL. */
 static json_t *logical_slots(const struct view *v, const json_t *status, bool demote)
 {
-	json_t *names = slot_loss_declared(v), *value, *member;
+	const json_t *leader = status_member(status, v->leader);
+	json_t *names = json_object(), *value, *member;
+	const char *name;
 	size_t i, k;
-	if (demote)
-		slot_loss_add_member(names, status_member(status, v->leader));
+	json_object_foreach(json_object_get(v->config, "slots"), name, value)
+	{
+		add_logical(names, name, value);
+	}
+	json_array_foreach(demote ? json_object_get(leader, "slots") : NULL, i, value)
+	{
+		add_logical(names, member_str(value, "name"), value);
+	}
 	json_array_foreach(json_object_get(status, "members"), i, member)
 	{
 		json_array_foreach(json_path(member, "site_replication.logical_slots"), k, value)
@@ -31,8 +46,19 @@ static json_t *logical_slots(const struct view *v, const json_t *status, bool de
 static void print_slots(json_t *names, bool demote)
 {
 	AUTO(buf) list = BUF_INIT(TEXT_BYTES);
-	slot_loss_list(names, &list);
-	if (list.len > 0)
+	const char *name;
+	json_t *value;
+	size_t shown = 0;
+	json_object_foreach(names, name, value)
+	{
+		if (shown == SLOTS_SHOWN)
+			break;
+		buf_adds(&list, shown++ > 0 ? ", " : "");
+		buf_add_shown(&list, name);
+	}
+	if (shown < json_object_size(names))
+		buf_addf(&list, " and %zu more", json_object_size(names) - shown);
+	if (shown > 0)
 		printf("Warning: these logical replication slots are lost%s: %s. Each consumer "
 		       "gets an error, and needs a new slot and snapshot.\n",
 			demote ? ", whichever cluster is promoted afterwards" : " in the promotion",
@@ -63,16 +89,12 @@ static void print_last_received(const json_t *status, const char *leader, bool h
 	printf("%s", buf_str(&text));
 }
 
-void role_change_check_loss(
-	struct ctl *c, const struct args *a, const struct view *v, bool demote, bool has_all_wal)
+void role_change_print_loss(struct ctl *c, const struct view *v, bool demote, bool has_all_wal)
 {
 	AUTO(buf) error = BUF_INIT(GATHER_ERROR_BYTES);
 	json_auto_t *status = gather_try_status(c, v->scope, &error);
 	json_auto_t *names = logical_slots(v, status, demote);
 	if (!demote)
 		print_last_received(status, v->leader, has_all_wal);
-	/* patronictl has no option to allow the loss. */
-	if (!c->as_patronictl)
-		slot_loss_refuse(a, names, demote ? "The demotion" : "The promotion");
 	print_slots(names, demote);
 }

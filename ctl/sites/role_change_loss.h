@@ -3,7 +3,5 @@
 #pragma once
 #include "ctl/ctl.h"
 
-/* Ends the program if a logical slot would be lost, and the user has not allowed that. has_all_wal:
- * the remote site has just confirmed that. */
-void role_change_check_loss(
-	struct ctl *c, const struct args *a, const struct view *v, bool demote, bool has_all_wal);
+/* has_all_wal: the remote site has just confirmed that. */
+void role_change_print_loss(struct ctl *c, const struct view *v, bool demote, bool has_all_wal);

@@ -309,7 +309,6 @@ static void start(struct requests *rq, uint64_t id, const json_t *body)
 {
 	struct restore r;
 	struct restore_target target;
-	bool only_check = json_is_true(json_object_get(body, RESTORE_OPTION_ONLY_CHECK));
 	if (!describe(rq, id, body, &r))
 		return;
 	/* Members of earlier releases would ignore a key that has a label as its target. */
@@ -319,8 +318,9 @@ static void start(struct requests *rq, uint64_t id, const json_t *body)
 	else if (!str_eq(r.target, RESTORE_UNDO) && (r.backup[0] == '\0' || r.timeline == 0))
 		refuse(rq, id, 400,
 			"backup and timeline are missing: the action check returns them");
-	else if (only_check || !requests_refuse_slot_loss(rq, id, body))
-		submit_new(rq, id, &r, only_check);
+	else
+		submit_new(
+			rq, id, &r, json_is_true(json_object_get(body, RESTORE_OPTION_ONLY_CHECK)));
 }
 
 /* A member that does not know /restore would keep the leader key, or take it. */

@@ -6,8 +6,6 @@
 #include "worker/requests/parts.h"
 #include "worker/server/slots/slot_records.h"
 
-#define SLOTS_SHOWN 20
-
 static bool is_member_sender(const struct cluster *c, const struct pg_sql *f, const char *sender)
 {
 	char name[APP_NAME_MAX];
@@ -44,22 +42,4 @@ json_t *requests_consumers(const struct requests *rq)
 						 "address", w->client_addr, "slot", w->slot));
 	}
 	return json_pack("{s:o,s:o}", "slots", slots, "clients", clients);
-}
-
-bool requests_refuse_slot_loss(struct requests *rq, uint64_t id, const json_t *body)
-{
-	json_auto_t *names = slot_records_live(rq->server);
-	AUTO(buf) text = BUF_INIT(4 * SLOTS_SHOWN * LIMIT_SLOT_NAME);
-	size_t count = json_array_size(names);
-	if (count == 0 || json_is_true(json_object_get(body, "allow_slot_loss")))
-		return false;
-	buf_adds(&text, "these logical replication slots would be lost: ");
-	for (size_t i = 0; i < count && i < SLOTS_SHOWN; i++)
-		buf_addf(&text, "%s%s", i > 0 ? ", " : "",
-			json_string_value(json_array_get(names, i)));
-	if (count > SLOTS_SHOWN)
-		buf_addf(&text, " and %zu more", count - SLOTS_SHOWN);
-	buf_adds(&text, ". To go on regardless, use --allow-slot-loss (REST: allow_slot_loss)");
-	requests_refuse(rq, id, 409, REPLY_SLOT_WOULD_BE_LOST, buf_str(&text));
-	return true;
 }

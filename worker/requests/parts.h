@@ -35,9 +35,6 @@ void requests_change_config(
 void requests_pg_upgrade(struct requests *rq, uint64_t id, const json_t *body);
 /* consumers.c: the slots and the WAL senders of this member that serve no member. */
 json_t *requests_consumers(const struct requests *rq);
-/* For a request that replaces the data. Refuses it and returns true if the cluster has a logical
- * slot, and the body does not allow its loss. */
-bool requests_refuse_slot_loss(struct requests *rq, uint64_t id, const json_t *body);
 
 /* backup_request.c */
 void requests_backup(struct requests *rq, uint64_t id, const json_t *body);

@@ -247,8 +247,7 @@ static void start(struct requests *rq, uint64_t id, const json_t *body)
 		refuse(rq, id, 400, "keep is missing: the name of a replica, or \"\", is allowed");
 	else if (!str_eq(rq->store->c->leader, rq->g->welcome.name))
 		refuse(rq, id, 409, "this member is not the leader");
-	else if (describe(rq, id, body, &u) &&
-		 (u.from >= 17 || !requests_refuse_slot_loss(rq, id, body)))
+	else if (describe(rq, id, body, &u))
 		submit_new(rq, id, &u);
 }
 
@@ -280,8 +279,6 @@ static void back(struct requests *rq, uint64_t id, const json_t *body, struct pg
 		refuse(rq, id, 409, why);
 		return;
 	}
-	if (pgu_is_new(&u) && requests_refuse_slot_loss(rq, id, body))
-		return;
 	u.phase = pgu_is_new(&u) ? PGU_REVERTING : PGU_ABORTED;
 	snprintf(u.reason, sizeof(u.reason), "pgregentctl pg-upgrade --back was run%s",
 		loses ? " without the leader, whose last commits may be lost" : "");

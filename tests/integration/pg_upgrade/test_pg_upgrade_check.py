@@ -30,7 +30,7 @@ def test_check_names_each_obstacle(upgrade):
         assert text in said, said
 
     # The members refuse it too if the check is left out, and the primary is not stopped.
-    u.request("", allow_slot_loss=True)
+    u.request("")
     assert "only_old.so" in u.wait_phase("aborted")["reason"]
 
     # pg_upgrade --check does not notice a view on a column that the new version lacks.

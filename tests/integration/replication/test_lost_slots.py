@@ -41,11 +41,6 @@ def create_as_advised(finding, leader, name):
     leader.sql(finding.advised("SELECT pg_create_logical_replication_slot('%s', '%s')" % (name, PLUGIN)))
 
 
-def refuses(c, names, *args):
-    r = Operator(c, None).run(*args)
-    assert r.returncode == 1 and "replication slots: %s. " % names in r.stderr.decode() and b"--allow-slot-loss" in r.stderr, r
-
-
 def copied(c, primary, standby, name):
     """A copy that is older than the standby's base backup becomes usable when its consumer has moved on."""
     def ready():
@@ -146,8 +141,7 @@ def test_a_subscriber_fails_after_a_restore_and_after_its_undo(work):
             n0.sql("SELECT pg_logical_emit_message(true, 'filler', ''), pg_switch_wal()")
         b.insert(2)
         receives(1, 2)
-        refuses(b.c, "idle, orders", "restore", "--to", target, "--force")
-        before_question = b.ctl("restore", "--to", target, "--allow-slot-loss", text="y\n").split("Disconnect all clients")[0]
+        before_question = b.ctl("restore", "--to", target, text="y\n").split("Disconnect all clients")[0]
         assert 'logical slot orders, used by "orders" at 127.0.0.1' in before_question
         assert "logical slot idle" in before_question and "physical slot site2" in before_question and "slot n0" not in before_question
         b.insert(3)
@@ -161,8 +155,7 @@ def test_a_subscriber_fails_after_a_restore_and_after_its_undo(work):
         receives(1, 3, 4)
         wait_until(lambda: "missing_on" not in recorded(b.c, "orders"), BOUND, "the leader records the new slot")
 
-        refuses(b.c, "orders", "restore", "--undo", "--force")
-        assert "logical slot orders" in b.ctl("restore", "--undo", "--force", "--allow-slot-loss")
+        assert "logical slot orders" in b.ctl("restore", "--undo", "--force")
         fails("in a restore")
         assert len(consume(n0, "idle")) == 2, "a slot that never saw the restored data continues"
 
@@ -196,15 +189,10 @@ def test_slots_of_others_after_new_data(work, operation):
             rig.back_up()
             command, cause = ["restore", "--to", rig.insert(1), "--force"], "in a restore"
             rig.insert(2)
-            request = "/pgregent/restore", {"action": "start", "target": "0/9000000", "timeline": 1, "backup": "20270101-000000F"}
         else:
             command, cause = ["pg-upgrade", "--to", str(rig.to), "--bin-dir", rig.bin, "--keep", "none", "--force"], "in a change of the major"
-            request = "/pgregent/pg-upgrade", {"action": "start", "to": rig.to, "bin_dir": rig.bin, "keep": ""}
         if operation == "restore" or rig.old < 17:
-            refuses(rig.c, "connector", *command)
-            code, text = n0.status(request[0], "POST", request[1], BOUND)
-            assert code == 409 and "would be lost: connector. " in text and "allow_slot_loss" in text, text
-            rig.ctl(*command, "--allow-slot-loss")
+            rig.ctl(*command)
             is_lost(rig.c, n0, "connector", cause)
         n0.sql("SELECT pg_drop_replication_slot('connector')")
         if operation == "upgrade" and rig.old >= 17:
@@ -222,15 +210,13 @@ def test_a_major_upgrade_and_the_way_back(work):
         for name in ("renewed", "idle"):
             copied(u.c, n0, n1, name)
         n0.sql("INSERT INTO probe VALUES (1)")
-        refuses(u.c, "idle, renewed", "pg-upgrade", "--to", str(u.to), "--bin-dir", u.bin, "--keep", "n1", "--force")
-        u.command("--keep", "n1", "--force", "--allow-slot-loss")
+        u.command("--keep", "n1", "--force")
         is_lost(u.c, n0, "idle", "in a change of the major version")
         create_as_advised(is_lost(u.c, n0, "renewed", "in a change of the major version"), n0, "renewed")
         n0.sql("INSERT INTO probe VALUES (2)")
         assert len(consume(n0, "renewed")) == 1
         wait_until(lambda: "missing_on" not in recorded(u.c, "renewed"), BOUND, "the leader records the new slot")
-        refuses(u.c, "renewed", "pg-upgrade", "--back", "--force")
-        u.ctl("pg-upgrade", "--back", "--force", "--allow-slot-loss")
+        u.ctl("pg-upgrade", "--back", "--force")
         is_lost(u.c, n1, "renewed", "in a change of the major version")
         assert len(consume(n1, "idle")) == 1, "a slot that never saw the new version continues"
     finally:
@@ -255,5 +241,5 @@ def test_a_slot_that_pg_upgrade_carries_continues_but_not_on_the_way_back(work, 
         wait_until(lambda: recorded(u.c, "carried").get("system_id", old_system) != old_system, BOUND, "the slot is recorded for the new version")
         n0.sql("INSERT INTO probe VALUES (1)")
         assert len(consume(n0, "carried")) == 1
-        u.ctl("pg-upgrade", "--back", "--force", "--allow-slot-loss")
+        u.ctl("pg-upgrade", "--back", "--force")
         is_lost(u.c, n1, "carried", "in a change of the major version")

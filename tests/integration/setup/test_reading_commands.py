@@ -77,12 +77,12 @@ CHANGES = {
     "pgregentctl pause": "--group --wait", "pgregentctl resume": "--group --wait",
     "pgregentctl flush": "restart switchover --group --force --role",
     "pgregentctl backup": "now verify new-repository set-aside --type --force",
-    "pgregentctl restore": "--allow-slot-loss --force --to --timeline --check --undo --finish --copy --database --member --copy-back --remove-copy",
+    "pgregentctl restore": "--force --to --timeline --check --undo --finish --copy --database --member --copy-back --remove-copy",
     "pgregentctl psql": "--copy",
-    "pgregentctl pg-upgrade": "--allow-slot-loss --force --terminate-transactions --to --check --keep --bin-dir --timeout --skip-trial "
+    "pgregentctl pg-upgrade": "--force --terminate-transactions --to --check --keep --bin-dir --timeout --skip-trial "
                               "--archive-ready --keep-extensions --back --finish",
-    "pgregentctl upgrade": "--all", "pgregentctl promote-cluster": "--allow-slot-loss --group --force",
-    "pgregentctl demote-cluster": "--allow-slot-loss --group --force --host --port --restore-command --primary-slot-name --discard-commits",
+    "pgregentctl upgrade": "--all", "pgregentctl promote-cluster": "--group --force",
+    "pgregentctl demote-cluster": "--group --force --host --port --restore-command --primary-slot-name --discard-commits",
     "pgregentctl remove": "--group --format",
     "pgregent": "--witness --recover-store --data-dir --runtime-dir",
     "pgregent init": NODE + " --cluster --adopt --restart --replace-certificate --vip --hostname --pooler --fast-failover --backup --standby-of "

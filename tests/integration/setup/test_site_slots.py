@@ -32,9 +32,7 @@ def create(m, name):
 def exchange(old, new, names):
     wait_until(lambda: status(new)["health"].get("other_site", {}).get("lag_bytes") == 0, 120, lambda: status(new), every=1)
     for m, command in [(old, "demote-cluster"), (new, "promote-cluster")]:
-        refusal = m.run("pgregentctl", command, "--force")
-        assert refusal.returncode == 1 and all(word in refusal.stderr for word in (*names, "--allow-slot-loss")), refusal
-        before = m.ok("pgregentctl", command, "--force", "--allow-slot-loss").split("successfully")[0]
+        before = m.ok("pgregentctl", command, "--force").split("successfully")[0]
         assert "logical replication slots are lost" in before and all(name in before for name in names), before
     wait_until(lambda: lost(new) == names and slots(new) == [], 60, lambda: (lost(new), slots(new)), every=1)
 

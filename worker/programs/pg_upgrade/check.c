@@ -122,7 +122,7 @@ static void check_slots(struct check *k, PGconn *conn)
 		else if (logical && k->j->u.from < 17)
 			report(k, LEVEL_WARNING,
 				"logical slot %s will be lost: its consumer needs a new slot and "
-				"snapshot. The upgrade needs --allow-slot-loss",
+				"snapshot",
 				name);
 		else if (!logical && !is_member(k, name))
 			report(k, LEVEL_WARNING,

@@ -470,23 +470,6 @@ bool slot_records_unread(const struct server *srv, const char *name)
 	return e != NULL && e->record.unread;
 }
 
-json_t *slot_records_live(struct server *srv)
-{
-	const struct slot_records *all = srv->slot_records;
-	json_t *names = json_array();
-	slot_records_update(srv);
-	for (unsigned i = 0; i < all->count; i++) {
-		const struct known_slot *e = &all->entries[i];
-		const struct slot_record *r = &e->record;
-		const struct pg_slot *slot = pg_sql_slot_peek(&srv->probe.facts, r->name);
-		bool invalid = slot_records_current(srv) && slot != NULL && slot->invalidated;
-		if (!r->physical && !r->inherited && r->missing.timeline == 0 && !e->lost &&
-			!invalid)
-			json_array_append_new(names, json_string(r->name));
-	}
-	return names;
-}
-
 const struct slot_record *slot_records_lost_peek(const struct server *srv, const char *name)
 {
 	const struct known_slot *e = find(srv->slot_records, name);

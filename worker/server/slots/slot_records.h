@@ -29,8 +29,6 @@ bool slot_is_placeholder(const struct server *srv, const struct pg_slot *slot);
 /* Whether this lost slot gets a placeholder. */
 bool slot_records_blocks(const struct server *srv, const struct slot_record *r);
 bool slot_records_unread(const struct server *srv, const char *name);
-/* The names of the primary's logical slots that are not lost, as a new array. */
-json_t *slot_records_live(struct server *srv);
 /* Call before the agent drops a slot, so that the drop is not taken for its consumer's. */
 void slot_records_dropping(struct server *srv, const char *name, enum slot_drop drop);
 /* Call before a promotion, after slot_records_update(). Notes which recorded slots this standby
