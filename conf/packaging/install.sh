@@ -25,6 +25,11 @@ if [ ! -e "$sample" ]; then
 	fi
 fi
 
+exemption=$DESTDIR$SYSCONFDIR/needrestart/conf.d
+if [ -w "$DESTDIR$SYSCONFDIR" ] && [ ! -e "$exemption/pgregent.conf" ]; then
+	put conf/packaging/needrestart.conf "$exemption" pgregent.conf
+fi
+
 unit() { sed "s,/usr/local/bin,$PREFIX/bin,; s,/etc/pgregent,$SYSCONFDIR/pgregent," "conf/packaging/$1.service"; }
 install -d "$DESTDIR$UNITDIR"
 unit pgregent >"$DESTDIR$UNITDIR/pgregent.service"

@@ -28,7 +28,7 @@ expected="bin/pgregent bin/pgregentctl $expected lib/pgregent/pgregent-vip lib/p
 found=$(cd "$dest/usr" 2>/dev/null && find . -type f -perm 755 | sed 's,^\./,,' | sort | paste -sd ' ')
 check "found \"$found\", expected \"$expected\"" [ "$found" = "$expected" ]
 others=$(cd "$dest" && find . -type f ! -perm 755 ! -path './usr/share/doc/pgregent/*/*' | sed 's,^\./,,' | sort | paste -sd ' ')
-expected="etc/pgregent/pgregent.yml.sample usr/lib/systemd/system/pgregent-journal.socket"
+expected="etc/needrestart/conf.d/pgregent.conf etc/pgregent/pgregent.yml.sample usr/lib/systemd/system/pgregent-journal.socket"
 expected+=" usr/lib/systemd/system/pgregent-journal@.service usr/lib/systemd/system/pgregent-witness.service"
 expected+=" usr/lib/systemd/system/pgregent.service usr/lib/systemd/system/pgregent@.service"
 expected+=" usr/share/bash-completion/completions/pgregentctl usr/share/doc/pgregent/CHANGELOG.md usr/share/doc/pgregent/CONTRIBUTING.md"
@@ -58,6 +58,13 @@ check "a second make install fails" make -s --no-print-directory SAN=1 install D
 check "a second make install wrote over the sample" [ "$(cat "$sample")" = "# mine" ]
 
 units=$dest/usr/lib/systemd/system
+# needrestart evaluates the file as Perl, and restarts a unit unless one of these patterns with the value 0 matches its name.
+restarted() {
+	perl -e 'do shift or $@ and die; for $u (@ARGV) { print $u unless grep { $u =~ /$_/ && !$nrconf{override_rc}{$_} } keys %{$nrconf{override_rc}} }' \
+		"$dest/etc/needrestart/conf.d/pgregent.conf" "$@"
+}
+check "needrestart would restart a unit of ours, or spare another" \
+	[ "$(restarted pgregent.service pgregent@b.service pgregent-witness.service cron.service)" = cron.service ]
 check "pgregent.service does not start the installed program" grep -qx 'ExecStart=/usr/bin/pgregent /etc/pgregent/pgregent.yml' "$units/pgregent.service"
 check "pgregent@.service does not start the installed program" grep -qx 'ExecStart=/usr/bin/pgregent /etc/pgregent/%i.yml' "$units/pgregent@.service"
 

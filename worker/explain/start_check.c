@@ -280,4 +280,7 @@ void detect_start_fault(struct explain *ex)
 		condition_holds(&ex->conditions, CONDITION_WOULD_NOT_START,
 			.reason = json_path_str(sc->result, "fault"),
 			.action = json_path_str(sc->result, "action"));
+	if (json_path_str(sc->result, "replaced") != NULL && ex->server->probe.facts.valid)
+		condition_holds(&ex->conditions, CONDITION_LIBRARY_REPLACED,
+			.setting = json_path_str(sc->result, "replaced"));
 }

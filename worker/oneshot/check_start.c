@@ -22,6 +22,7 @@
 #include "common/core/utf8.h"
 #include "common/ext/json.h"
 #include "common/ext/tls_library.h"
+#include "worker/oneshot/replaced_libraries.h"
 
 #define FILES_MAX    64 /* the worker's request for their state must fit into a message */
 #define OUTPUT_BYTES 65536
@@ -364,6 +365,9 @@ int oneshot_check_start(void)
 	watch(&c, setting(&c, "ident_file"));
 	check_tls(&c);
 	check_unit(&c);
+	watch(&c, LIBRARY_CACHE);
+	watch(&c, "postmaster.opts"); /* Each start of PostgreSQL rewrites it. */
+	json_object_set_new(result, "replaced", replaced_library_find());
 	json_object_set(result, "files", files);
 	json_object_set_new(result, "state", json_sprintf("%" PRIu64, c.state));
 	return json_dumpf(result, stdout, JSON_COMPACT) < 0 || fflush(stdout) != 0;

@@ -13,6 +13,8 @@
 #include "common/core/log.h"
 #include "common/core/str.h"
 #include "common/ext/http.h"
+#include "common/ext/json.h"
+#include "common/status/chat_format.h"
 
 #define BODY_SHOWN_BYTES 1000
 #define REPLY_BYTES	 (1024 * 1024)
@@ -131,8 +133,12 @@ enum deliver_status oneshot_deliver(void)
 {
 	const char *json = getenv(DELIVER_JSON), *url = getenv(DELIVER_URL);
 	const char *command = getenv(DELIVER_COMMAND);
-	if (json != NULL && url != NULL && strstr(url, "://") != NULL)
-		return post_to(url, json);
+	json_auto_t *notification = json_read_str(json != NULL ? json : "");
+	if (notification != NULL && url != NULL && strstr(url, "://") != NULL) {
+		json_auto_t *body = chat_format(url, notification);
+		AUTO_FREE char *text = json_compact(body);
+		return post_to(url, text != NULL ? text : json);
+	}
 	if (json != NULL && command != NULL)
 		return pipe_to(command, json);
 	fputs("only the agent can use " DELIVER_OPTION "\n", stdout);

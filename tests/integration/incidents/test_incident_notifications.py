@@ -164,3 +164,42 @@ def test_the_certificate_of_the_receiver_is_verified(pki, authority, status):
         done = subprocess.run([program("pgregent-worker"), "--deliver"], env=env, capture_output=True, text=True, timeout=60)
         assert (done.returncode, len(webhook.got)) == (status, 1 - status), done
         assert ("certificate" in done.stdout) == (status == 1)
+
+
+def discord_shows(body):
+    assert 0 < len(body["content"]) <= 2000 and body["content"].count("```") == 2 and body["allowed_mentions"] == {"parse": []}
+    return body["content"]
+
+
+def google_chat_shows(body):
+    assert list(body) == ["text"]
+    return body["text"]
+
+
+def teams_shows(body):
+    attachment, = body["attachments"]
+    card = attachment["content"]
+    assert (body["type"], attachment["contentType"], card["type"]) == ("message", "application/vnd.microsoft.card.adaptive", "AdaptiveCard")
+    runs = [run for block in card["body"] for run in block["inlines"]]
+    assert {run["type"] for run in runs} == {"TextRun"}, "a TextBlock would read Markdown"
+    return "\n".join(run["text"] for run in runs)
+
+
+def slack_shows(body):
+    assert set(body) == {"text", "id"}
+    return body["text"]
+
+
+@pytest.mark.parametrize("path, shows", [
+    ("/api/webhooks/123/token", discord_shows), ("/api/v10/webhooks/123/token?thread_id=5", discord_shows),
+    ("/api/webhooks/123/token/slack", slack_shows), ("/v1/spaces/AAAA/messages?key=k&token=t", google_chat_shows),
+    ("/workflows/abc/triggers/manual/paths/invoke?api-version=2016-06-01&sig=s", teams_shows),
+    ("/powerautomate/automations/direct/workflows/abc/triggers/manual/paths/invoke/?api-version=1", teams_shows),
+    ("/services/T0/B0/x?next=/api/webhooks/1/a", slack_shows)])
+def test_each_chat_service_gets_its_documented_format(path, shows):
+    notification = {"id": "1", "text": "FAILOVER: cluster `it`\n```\nCause:    [a](http://b) @everyone\n" + "To do:    Größe\n" * 190 + "```"}
+    with Webhook(path=path) as webhook:
+        subprocess.run([program("pgregent-worker"), "--deliver"], check=True, timeout=BOUND,
+                       env={"PGREGENT_NOTIFY_URL": webhook.url, "PGREGENT_NOTIFY_JSON": json.dumps(notification)})
+        shown = shows(webhook.next())
+    assert shown.startswith("FAILOVER: cluster") and "[a](http://b) @everyone\nTo do:    Größe\n" in shown

@@ -122,6 +122,30 @@ static void test_rotation(void **state)
 	close(fd);
 }
 
+static void test_logrotate(void **state)
+{
+	(void)state;
+	char path[128], old[128];
+	snprintf(path, sizeof(path), "%s/patroni.log", dir);
+	snprintf(old, sizeof(old), "%s/patroni.log.1", dir);
+	unlink(path);
+	assert_int_equal(start(dir, "20", "2", "384"), 0);
+	int fd = connect_to();
+	send_line(fd, "before renaming\n");
+	expect("patroni.log", "before renaming\n");
+	assert_return_code(rename(path, old), 0);
+	send_line(fd, "before truncating\n");
+	expect("patroni.log", "before truncating\n");
+	assert_return_code(truncate(path, 0), 0);
+	send_line(fd, "before removing\n");
+	expect("patroni.log", "before removing\n");
+	assert_return_code(unlink(path), 0);
+	send_line(fd, "x\n");
+	expect("patroni.log", "x\n");
+	expect("patroni.log.1", "before renaming\n");
+	close(fd);
+}
+
 /* A new writer takes the name over; log.c notices that its own has gone and goes on to stderr. */
 static void test_take_over(void **state)
 {
@@ -167,6 +191,7 @@ int main(void)
 		cmocka_unit_test(test_rotation),
 		cmocka_unit_test(test_take_over),
 		cmocka_unit_test(test_refused),
+		cmocka_unit_test(test_logrotate),
 	};
 	return cmocka_run_group_tests(tests, setup, teardown);
 }

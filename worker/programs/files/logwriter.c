@@ -38,11 +38,15 @@ struct writer {
 static void open_file(struct writer *w)
 {
 	struct stat st;
+	int fd = open(w->path, O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC, 0666);
+	/* If the new file cannot be created, the renamed one is better than none. */
+	if (fd < 0)
+		return;
 	if (w->fd >= 0)
 		close(w->fd);
-	w->fd = open(w->path, O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC, 0666);
-	w->pos = w->fd >= 0 && fstat(w->fd, &st) == 0 ? st.st_size : 0;
-	if (w->fd >= 0 && w->mode >= 0)
+	w->fd = fd;
+	w->pos = fstat(w->fd, &st) == 0 ? st.st_size : 0;
+	if (w->mode >= 0)
 		(void)!fchmod(w->fd, (mode_t)w->mode);
 }
 
@@ -62,6 +66,20 @@ static void rotate(struct writer *w)
 		if (fits && str_format(to, sizeof(to), "%s.%lld", w->path, (long long)i + 1))
 			(void)rename(from, to); /* what is not there yet is no fault */
 	}
+	w->pos = 0;
+	open_file(w);
+}
+
+/* logrotate renames or truncates the file, and tells nobody. */
+static void follow_name(struct writer *w)
+{
+	struct stat named, opened;
+	if (w->fd >= 0 && fstat(w->fd, &opened) == 0 && stat(w->path, &named) == 0 &&
+		named.st_dev == opened.st_dev && named.st_ino == opened.st_ino) {
+		w->pos = opened.st_size;
+		return;
+	}
+	w->pos = 0;
 	open_file(w);
 }
 
@@ -76,11 +94,10 @@ static bool put(struct writer *w, const char *bytes, size_t len)
 static void take_line(struct writer *w, const char *line, size_t len)
 {
 	char note[64];
+	follow_name(w);
 	if (w->file_size > 0 && w->file_num > 0 && w->pos > 0 &&
 		w->pos + (int64_t)len >= w->file_size)
 		rotate(w);
-	if (w->fd < 0)
-		open_file(w);
 	if (w->lost > 0) {
 		int n = snprintf(note, sizeof(note), "log lines lost by the log file=%llu\n",
 			(unsigned long long)w->lost);

@@ -14,7 +14,8 @@ BOUND = 150
 class Webhook:
     """`mode` is "ok", "refuses" (404, with the path in the body) or "hangs". Only accepted notifications are in `got`."""
 
-    def __init__(self, host: str = "127.0.0.1", tls: ssl.SSLContext | None = None):
+    def __init__(self, host: str = "127.0.0.1", tls: ssl.SSLContext | None = None, path: str = "/hooks/" + SECRET):
+        self.path = path
         self.mode, self.got, self.attempts, self.seen = "ok", [], 0, 0
         self.closing = threading.Event()
         webhook = self
@@ -29,7 +30,7 @@ class Webhook:
         self.server = http.server.ThreadingHTTPServer((host, 0), Handler)
         if tls:
             self.server.socket = tls.wrap_socket(self.server.socket, server_side=True)
-        self.url = f"http{'s' if tls else ''}://{host}:{self.server.server_port}/hooks/{SECRET}"
+        self.url = f"http{'s' if tls else ''}://{host}:{self.server.server_port}{path}"
         threading.Thread(target=self.server.serve_forever, daemon=True).start()
 
     def respond(self, request: http.server.BaseHTTPRequestHandler) -> None:
@@ -38,7 +39,7 @@ class Webhook:
         if self.mode == "hangs":
             self.closing.wait(BOUND)
             return
-        accepted = self.mode == "ok" and request.path == "/hooks/" + SECRET and request.headers["Content-Type"] == "application/json"
+        accepted = self.mode == "ok" and request.path == self.path and request.headers["Content-Type"] == "application/json"
         body = b"ok" if accepted else f"Cannot POST {request.path}".encode()
         if accepted:
             self.got.append(doc)
