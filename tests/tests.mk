@@ -35,7 +35,7 @@ export PGREGENT_CITUS := $(CITUS)
 endif
 
 # Small programs that the integration tests start.
-IT_PRELOAD := tests/integration/tools/slowpoll tests/integration/tools/slowconnect tests/integration/tools/failcall
+IT_PRELOAD := tests/integration/tools/slowpoll tests/integration/tools/slowconnect tests/integration/tools/failcall tests/integration/tools/wrongclock
 IT_BIN := $(patsubst %.c,$(B)/%,$(filter-out $(IT_PRELOAD:=.c),$(wildcard tests/integration/tools/*.c)))
 $(IT_BIN): %: %.o $(ALL_A)
 	$(call link,$<,$(ALL_LIBS))

@@ -188,7 +188,11 @@ static void new_repository(struct ctl *c, const json_t *leader, bool force)
 	if (!force &&
 		!prompt_confirm("Give up the lost backups, and begin a new repository there?"))
 		fail("Aborted: the repository was not replaced");
-	json_decref(request(c, leader, json_pack("{s:s}", "action", "new-repository"), 0));
+	json_auto_t *made = request(c, leader, json_pack("{s:s}", "action", "new-repository"), 0);
+	if (json_path_text(made, "remains") != NULL)
+		printf("What was left of the old repository is now in %s. Remove it when you no "
+		       "longer need it.\n",
+			member_str(made, "remains"));
 	printf("The cluster now archives to %s.\n", member_str(found, "place"));
 	now(c, leader, "full");
 }
@@ -203,14 +207,15 @@ static void set_aside(struct ctl *c, const json_t *leader, bool force)
 		printf("Found no foreign WAL in the archive: nothing was moved.\n");
 		return;
 	}
-	printf("These files in the repository are not part of this cluster's history:\n");
+	printf("These files in the repository are not part of this cluster's history, or are dated "
+	       "in the future:\n");
 	json_array_foreach(files, i, file)
 	{
 		printf("  %s\n", json_string_value(file));
 	}
 	if (json_path_text(found, "moved_to") == NULL)
 		fail("The agent can move files only in a directory, and on S3 with an access key. "
-		     "Move these out of archive/ with the tools of that storage, and run `%s "
+		     "Move these out of the repository with the tools of that storage, and run `%s "
 		     "backup now --type full`",
 			c->prog);
 	if (json_path_int(found, "foreign_timeline") != 0)

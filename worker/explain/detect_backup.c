@@ -8,7 +8,7 @@
 #include "worker/explain/explain.h"
 #include "worker/server/backup/temporary_copy.h"
 #include "worker/ha/cluster_ops/restore.h"
-#include "worker/server/backup/backup.h"
+#include "worker/server/backup/expiry.h"
 
 static const char *target_of(const struct restore *r)
 {
@@ -71,8 +71,11 @@ static void detect_age(struct conditions *cs, const struct backup *b)
 	int64_t max_age_s = b->script.on ? b->script.max_age_s : b->set.max_age_s;
 	/* Another leader may have taken a backup since. The script also fails after its backup, if
 	 * it cannot delete old ones. */
-	if (b->backup.error[0] != '\0' && (b->script.on || b->seen.last_s <= b->backup.id / 1000))
+	if (b->backup.error[0] != '\0' && (b->script.on || b->seen.last_s <= b->backup.id / 1000 ||
+						  backup_is_in_future(b->seen.last_s)))
 		condition_holds(cs, CONDITION_BACKUP_FAILED, .reason = b->backup.error);
+	if (b->seen.missing[0] != '\0')
+		condition_holds(cs, CONDITION_ARCHIVE_HAS_GAP, .segment = b->seen.missing);
 	if (b->seen.damaged[0] != '\0')
 		condition_holds(cs, CONDITION_BACKUP_DAMAGED, .setting = b->seen.damaged);
 	if (b->expiry_error[0] != '\0')
@@ -142,11 +145,15 @@ void detect_backup(struct explain *ex)
 	if (b->seen.as_primary != primary)
 		return;
 	/* The repository is surveyed only every ten minutes, and such a setting loses WAL. */
-	const char *rival = json_path_str(ex->vitals.sample, "archive_rival");
-	if (rival != NULL && primary && backup_configured(ex->server))
-		condition_holds(cs, CONDITION_BACKUP_ARCHIVE_CONFLICT, .setting = rival);
+	if (ex->vitals.sample != NULL && backup_configured(ex->server))
+		backup_note_rival(ex->server, json_path_str(ex->vitals.sample, "archive_rival"));
+	if (b->own_rival.setting[0] != '\0' && primary && backup_configured(ex->server))
+		condition_holds(
+			cs, CONDITION_BACKUP_ARCHIVE_CONFLICT, .setting = b->own_rival.setting);
 	if (b->seen.lost[0] != '\0')
 		condition_holds(cs, CONDITION_BACKUP_REPOSITORY_LOST, .reason = b->seen.lost);
+	else if (primary && expiry_repository_is_full(b))
+		condition_holds(cs, CONDITION_BACKUP_REPOSITORY_FULL, .reason = b->room.why_not);
 	else if (b->seen.error[0] != '\0')
 		condition_holds(cs, CONDITION_BACKUP_REPOSITORY_UNUSABLE, .reason = b->seen.error);
 	else if (!primary && b->seen.lacks_backup)

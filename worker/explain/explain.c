@@ -32,6 +32,7 @@ void explain_update(struct explain *ex)
 	ex->conditions.incomplete = ex->view->request.shutdown || store_failing(ex->store, now_ms);
 	conditions_begin(&ex->conditions, now_ms);
 	detect_cluster(ex);
+	detect_clock(ex);
 	bool restoring = detect_restore(ex);
 	if (!detect_pg_upgrade(ex) && !restoring)
 		detect_postgres(ex);

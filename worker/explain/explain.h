@@ -32,6 +32,8 @@ struct last_seen {
 	enum restore_phase restore_phase;
 	enum pg_role role;
 	uint64_t exited_generation;
+	/* The postmaster whose postmaster.pid was read, and the one that has lost that file. */
+	uint64_t lock_file_generation, lock_file_lost_generation;
 	bool supervisor_known, shutdown;
 	int64_t fences, restarts[4];
 };
@@ -170,6 +172,8 @@ void changes_decided(struct explain *ex, const struct ha_plan *plan);
 /* detect_*.c: each calls condition_holds for what is the case now. */
 void detect_site_order(struct explain *ex);
 void detect_cluster(struct explain *ex);
+#define CLOCK_SKEW_MAX "30 s"
+void detect_clock(struct explain *ex);
 void detect_postgres(struct explain *ex);
 void detect_resources(struct explain *ex);
 void detect_limits(struct explain *ex);

@@ -7,7 +7,7 @@
 #include "common/model/commit_module.h"
 #include "worker/explain/explain.h"
 #include "worker/server/backup/archive_queue.h"
-#include "worker/server/backup/backup.h"
+#include "worker/server/backup/expiry.h"
 
 #define QUERY_MS	 3000
 #define OVERDUE_MS	 30000 /* a sample outlasts timeouts for so long after the next was due */
@@ -21,7 +21,7 @@
  * wait for the standbys, so a commit counts as waiting only if a second reading shows it too. */
 static const char query[] =
 	"WITH a AS (SELECT pid, datid, usesysid, backend_type, client_addr, query_start, "
-	"wait_event,"
+	"wait_event, application_name,"
 	" wait_event_type FROM pg_catalog.pg_stat_get_activity(NULL)),"
 	" commits AS (SELECT pid FROM a WHERE wait_event = 'SyncRep'"
 	" AND pg_catalog.clock_timestamp() - query_start > '1 s'),"
@@ -52,6 +52,13 @@ static const char query[] =
 	" WHERE setrole = 0 AND setdatabase = 0 AND s ~* '^default_transaction_read_only='),"
 	" (SELECT setting FROM files WHERE applied"
 	" AND pg_catalog.lower(name) = 'default_transaction_read_only' LIMIT 1)) ~* '^(on|t|y|1)',"
+	"'clock_ahead', (SELECT pg_catalog.json_build_object('name', name) FROM ("
+	"SELECT application_name AS name, (pg_catalog.to_json(w) ->> 'reply_time')::timestamptz"
+	" - pg_catalog.clock_timestamp() AS lead FROM pg_catalog.pg_stat_get_wal_senders() w"
+	" JOIN a USING (pid) WHERE a.datid IS NULL OR a.datid = 0 UNION ALL"
+	" SELECT 'its upstream server', last_msg_send_time - last_msg_receipt_time"
+	" FROM pg_catalog.pg_stat_get_wal_receiver()) c"
+	" WHERE lead > '" CLOCK_SKEW_MAX "' LIMIT 1),"
 	"'archive_rival', " BACKUP_RIVAL_SQL ","
 	"'archive', (SELECT pg_catalog.json_build_object("
 	"'mode', pg_catalog.current_setting('archive_mode'), 'count', archived_count,"
@@ -211,6 +218,7 @@ static void detect_archiving(struct explain *ex, const json_t *sample)
 	AUTO(buf) cause = BUF_INIT(LIMIT_JOB_OUTPUT);
 	if (failed != NULL) {
 		backup_push_error(ex->server, &cause);
+		expiry_note_error(ex->server, buf_str(&cause));
 		backup_read_soon(ex->server);
 	}
 	/* PostgreSQL counts no failure if the command is not found, hangs, or is empty. */

@@ -108,6 +108,11 @@ static void on_reply(const struct http_reply *r, void *arg)
 	n->failures = json_is_array(members) ? 0 : n->failures + 1;
 	n->state = n->failures == 0 ? NODE_UP : n->failures >= FAILURES_MAX ? NODE_DOWN : n->state;
 	n->has_responded |= n->failures == 0;
+	const char *error = r->status == 0 ? r->text : "";
+	n->certificate = strstr(error, CERTIFICATE_EARLY_WORDS) != NULL ? CERTIFICATE_EARLY
+			 : strstr(error, "problem: certificate has expired") != NULL
+				 ? CERTIFICATE_EXPIRED
+				 : CERTIFICATE_IN_TIME;
 	/* A node that has just returned may have an old list. */
 	bool trusted = n->failures == 0 && (n->own || en->rows[0].state != NODE_UP);
 	for (unsigned i = 0; trusted && en->set.managed && i < en->count; i++)
@@ -164,8 +169,10 @@ static void on_timer(struct loop *l, void *arg)
 void etcd_nodes_follow(struct etcd_nodes *en)
 {
 	int64_t at_ms = INT64_MAX, interval_ms = en->g->set.service_check_interval_ms;
+	int64_t now_ms = clock_boot_ms();
 	/* Before the first response of the DCS, etcd and its certificates may not exist yet. */
-	if (!en->store->fresh)
+	if (!en->store->fresh &&
+		(!store_failing(en->store, now_ms) || store_forming(en->store, now_ms)))
 		return;
 	read_settings(en);
 	/* On a busy machine, the TLS handshakes would delay a new worker's first renewal. */

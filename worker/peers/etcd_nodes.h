@@ -6,11 +6,15 @@
 #include "worker/base/base.h"
 #include "worker/store/store.h"
 
+#define CERTIFICATE_EARLY_WORDS "certificate is not yet valid" /* of OpenSSL */
+
 struct etcd_node {
 	struct raft_place place;
 	char name[LIMIT_NAME]; /* "" = not known */
 	bool own, witness, votes, has_responded;
 	enum { NODE_UNKNOWN, NODE_UP, NODE_DOWN } state;
+	/* By this node's clock, at the last request. */
+	enum { CERTIFICATE_IN_TIME, CERTIFICATE_EARLY, CERTIFICATE_EXPIRED } certificate;
 	/* private */
 	struct etcd_nodes *all;
 	struct http_call *call;

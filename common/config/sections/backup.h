@@ -2,6 +2,7 @@
 #pragma once
 #include <jansson.h>
 
+#include "common/core/clock.h"
 #include "common/config/sections/retention.h"
 #include "common/config/load/saved_settings.h"
 #include "common/core/buf.h"
@@ -60,3 +61,10 @@ void backup_write_conf(const struct backup_repository *repo, const char *data_di
 struct backup_repository backup_repository_misread(const struct backup_repository *repo);
 /* A blank, and one word for a shell. percent: PostgreSQL replaces % in the command first. */
 void backup_add_word(struct buf *command, const char *word, bool percent);
+
+#define BACKUP_FUTURE_S 300 /* more than the clocks of two members should differ */
+
+static inline bool backup_is_in_future(int64_t wall_s)
+{
+	return wall_s > clock_wall_us() / 1000000 + BACKUP_FUTURE_S;
+}

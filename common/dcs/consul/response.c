@@ -63,7 +63,8 @@ static const struct {
 	{ "unable to get local issuer", "cacert must name the authority that signed it" },
 	{ "no alternative certificate subject name",
 		"the Consul agent's certificate does not match the configured host name" },
-	{ "certificate has expired", "the certificate of the agent must be renewed" },
+	{ "certificate has expired", "the certificate of the agent must be renewed, or the clock "
+				     "of this node is wrong" },
 	{ "certificate required",
 		"the Consul agent requires a client certificate: set cert and key" },
 	{ "bad certificate", "the Consul agent requires a client certificate that it trusts: check "

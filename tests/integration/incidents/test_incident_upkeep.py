@@ -14,7 +14,7 @@ def install(original, path):
     os.rename(path + ".new", path)
 
 
-def test_a_node_needs_a_restart_for_a_new_library(make, work):
+def test_a_node_needs_a_restart_for_a_new_library(make, work, monkeypatch):
     c, op = start(make, 2)
     n1 = c.members[1]
     original = re.search(r"libz\.so\.1 => (\S+)", subprocess.run(["ldd", pg_bin("postgres")], capture_output=True, text=True, check=True).stdout)[1]
@@ -23,7 +23,7 @@ def test_a_node_needs_a_restart_for_a_new_library(make, work):
     library = work + "/lib/libz.so.1"
     install(original, library)
     stop(n1)
-    n1.prefix = ["env", "LD_LIBRARY_PATH=" + work + "/lib"]
+    monkeypatch.setenv("LD_LIBRARY_PATH", work + "/lib")
     n1.start()
     op.all_clear()
 
@@ -48,4 +48,5 @@ def test_a_renamed_log_file_is_opened_again(make):
     n0.start()
     c.wait_leader(BOUND)
     os.rename(log, log + ".1")
-    wait_until(lambda: op.run("reload", "--force", "it").returncode == 0 and os.path.exists(log) and os.path.getsize(log), BOUND, "a new file", POLL_S)
+    op.ok("reload", "--force", "it")
+    wait_until(lambda: os.path.exists(log) and os.path.getsize(log), BOUND, "a new file", POLL_S)

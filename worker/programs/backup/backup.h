@@ -112,6 +112,7 @@ json_t *repo_json(const struct repo *r, const char *const *args); /* the command
 void repo_run_online(
 	const struct repo *r, int64_t seconds, const char *command, const char *const *more);
 struct path repo_program(const struct job *j);
+void repo_name(const struct job *j, const char *which, struct repo *out); /* reads nothing yet */
 /* The database system with this identifier; with "" the newest of that major version, or of any
  * with 0. False: the stanza does not have it. */
 bool repo_open(
@@ -186,8 +187,8 @@ size_t soundness_read_wal(struct repo *r);
 
 /* s3_move.c. The paths count from the repository. */
 bool s3_can_move(const struct repo *r);
-void s3_move(
-	const struct repo *r, const char *from, const char *to); /* a file or a WAL directory */
+void s3_move(const struct repo *r, const char *from,
+	const char *to); /* a file, a WAL directory or a backup */
 
 /* stop.c. dir has the files of the plan's backup. */
 void stop_find(const struct repo *r, const struct restore *plan, const char *dir, struct stop *out);

@@ -5,8 +5,8 @@
 #include <string.h>
 
 #include "common/config/sections/retention.h"
-#include "common/core/clock.h"
 #include "common/ext/json.h"
+#include "worker/programs/backup/dates.h"
 #include "worker/programs/backup/gate.h"
 #include "worker/programs/backup/verify.h"
 
@@ -79,10 +79,11 @@ static struct set set_of(const struct repo *r, const struct lineage *l, size_t i
 }
 
 /* The start of a span is recoverable only from a backup that had ended before it. */
-static void keep_kind(const struct job *j, struct set *sets, size_t count, unsigned kind)
+static void keep_kind(const struct repo *r, struct set *sets, size_t count, unsigned kind)
 {
+	const struct job *j = r->j;
 	int64_t span_s = request_number(j, "options.span"), seen = 0;
-	int64_t from_s = clock_wall_us() / 1000000 - span_s;
+	int64_t from_s = dates_span_start(r, span_s);
 	bool covered = span_s == 0;
 	for (size_t i = count; i-- > 0;) {
 		if ((sets[i].kinds & kind) == 0)
@@ -213,7 +214,7 @@ void step_expire(struct job *j)
 			sets[count++] = set_of(&r, &l, i);
 	}
 	for (unsigned kind = KIND_ANY; kind < KIND_END; kind <<= 1)
-		keep_kind(j, sets, count, kind);
+		keep_kind(&r, sets, count, kind);
 	keep_newest_sound(&r, &l, sets, count);
 	respond_evidence(j, sets, count);
 	bool after_kept = false;

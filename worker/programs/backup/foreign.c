@@ -5,18 +5,17 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/param.h>
-#include <time.h>
 #include <unistd.h>
 
-#include "common/core/clock.h"
 #include "common/core/runfile.h"
 #include "common/ext/json.h"
 #include "common/model/timeline_placeholder.h"
+#include "worker/programs/backup/aside.h"
+#include "worker/programs/backup/dates.h"
 #include "worker/programs/backup/gate.h"
 #include "worker/programs/backup/leader_note.h"
 #include "worker/programs/backup/wal_reader.h"
 
-#define ASIDE_DIR      "pgregent-foreign"
 #define TIMELINE_ENTRY "^[0-9A-F]{8}([0-9A-F]{8}|\\.history)$"
 /* With archive-async, the archive has many of the segments that PostgreSQL still has queued. */
 #define COMPARED_MAX 8
@@ -263,26 +262,6 @@ void foreign_respond(struct job *j, const struct foreign *f)
 
 /* ---- moving them aside ---- */
 
-static void make_parents(const char *top, const char *below)
-{
-	for (const char *slash = below; (slash = strchr(slash, '/')) != NULL; slash++)
-		files_make_dir(path_of("%s/%.*s", top, (int)(slash - below), below).s, 0750);
-}
-
-static void move_aside(const char *top, const char *aside, const char *file)
-{
-	struct path below = path_of("%s/%s", aside, file);
-	struct path from = path_of("%s/%s", top, file), to = path_of("%s/%s", top, below.s);
-	make_parents(top, below.s);
-	if (files_exist(to.s))
-		fail("could not move %s: %s exists", from.s, to.s);
-	if (rename(from.s, to.s) < 0)
-		fail("could not move %s to %s: %m", from.s, to.s);
-	*strrchr(from.s, '/') = *strrchr(to.s, '/') = '\0';
-	files_sync(to.s);
-	files_sync(from.s);
-}
-
 /* A recovery to the latest timeline stops at the first ID without a history file. */
 static void archive_placeholder(const struct repo *r, const char *name)
 {
@@ -292,22 +271,10 @@ static void archive_placeholder(const struct repo *r, const char *name)
 	unlink(file.s);
 }
 
-static struct path aside_dir(void)
-{
-	time_t now = (time_t)(clock_wall_us() / 1000000);
-	char stamp[32] = "";
-	struct tm tm;
-	(void)strftime(stamp, sizeof(stamp), "%Y%m%d-%H%M%S", gmtime_r(&now, &tm));
-	return path_of(ASIDE_DIR "/%s", stamp);
-}
-
-/* pgBackRest has no supported command that moves or removes one file, so it is not used for that.
- */
 void step_set_foreign_aside(struct job *j)
 {
 	static struct lineage l; /* large */
-	const char *top = request_text(j, "directory");
-	struct path aside = aside_dir();
+	struct path aside = aside_new_dir();
 	struct repo r;
 	json_t *path;
 	size_t i;
@@ -315,12 +282,11 @@ void step_set_foreign_aside(struct job *j)
 	lineage_need_own(&r, &l);
 	struct foreign found = foreign_find(&r, &l);
 	foreign_respond(j, &found);
+	dates_list_future(&r, found.paths);
 	respond_with(j, "files", found.paths);
-	bool movable = top[0] != '\0' || s3_can_move(&r);
+	bool movable = aside_is_possible(&r);
 	if (movable)
-		respond_with(j, "moved_to",
-			text_json(top[0] != '\0' ? path_of("%s/%s", top, aside.s).s
-						 : path_of("%s in the repository", aside.s).s));
+		respond_with(j, "moved_to", text_json(aside_shown(j, aside.s).s));
 	if (json_is_true(json_path(j->request, "options.check")))
 		return;
 	if (!movable && json_array_size(found.paths) > 0)
@@ -329,11 +295,7 @@ void step_set_foreign_aside(struct job *j)
 	{
 		const char *name = strrchr(json_string_value(path), '/') + 1;
 		gate_need_leader(j, l.timeline);
-		if (top[0] != '\0')
-			move_aside(top, aside.s, json_string_value(path));
-		else
-			s3_move(&r, json_string_value(path),
-				path_of("%s/%s", aside.s, json_string_value(path)).s);
+		aside_move(&r, aside.s, json_string_value(path));
 		if (str_ends(name, ".history") && timeline_of(name) < l.timeline)
 			archive_placeholder(&r, name);
 	}

@@ -7,7 +7,9 @@
 #include "common/config/sections/backup.h"
 #include "common/core/wait.h"
 #include "common/ext/json.h"
+#include "worker/programs/backup/aside.h"
 #include "worker/programs/backup/backup_size.h"
+#include "worker/programs/backup/dates.h"
 #include "worker/programs/backup/gate.h"
 #include "worker/programs/backup/leader_note.h"
 #include "worker/programs/backup/settings.h"
@@ -131,6 +133,9 @@ static void survey_primary(struct job *j)
 	check_settings(j);
 	stanza_need(j, &r);
 	timelines_archive_own(&r);
+	/* A gap at the end of the archive shows only when a later segment has arrived. */
+	if (json_is_true(json_path(j->request, "options.flush")))
+		archive_flush(&r);
 	settings_save(&r);
 	lineage_own(&r, &l);
 	note_unknown_timelines(&r);
@@ -148,7 +153,8 @@ static void survey_primary(struct job *j)
 		respond_with(j, "damaged", repo_damaged_files(&r, last.label));
 	respond_with(j, "backups", newest_backups(&r));
 	respond_with(j, "last", json_integer(last.stop_s));
-	respond_with(j, "last_start", json_integer(whole ? last.start_s : 0));
+	respond_with(j, "last_start",
+		json_integer(whole && !dates_show_wrong_future(&r) ? last.start_s : 0));
 }
 
 void step_maintain(struct job *j)
@@ -182,6 +188,30 @@ static void copy_files(const struct repo *r, const char *type, int64_t changed_s
 	stage_begin("finishing");
 }
 
+/* The earlier backups and the archive still reach every moment. True: the list has such backups. */
+static bool move_future_aside(const struct repo *r)
+{
+	json_auto_t *paths = json_array();
+	struct path aside = aside_new_dir();
+	size_t count = repo_backup_count(r);
+	const json_t *last = json_array_get(json_object_get(r->info, "backup"), count - 1);
+	if (!backup_is_in_future(json_path_int(last, "timestamp.stop")))
+		return false;
+	dates_list_future(r, paths);
+	if (json_array_size(paths) > 0 && (!dates_show_wrong_future(r) || !aside_is_possible(r)))
+		fail("the backup %s is dated in the future: correct the clock of this node, or "
+		     "run pgregentctl backup set-aside if it is right",
+			json_path_or_empty(last, "label"));
+	for (size_t i = 0; i < json_array_size(paths); i++) {
+		gate_need_leader(r->j, request_number(r->j, "timeline"));
+		aside_move(r, aside.s, json_string_value(json_array_get(paths, i)));
+	}
+	if (json_array_size(paths) > 0)
+		json_object_set_new(
+			r->j->response, "future_moved_to", text_json(aside_shown(r->j, aside.s).s));
+	return true;
+}
+
 void step_backup(struct job *j)
 {
 	static struct lineage l; /* large */
@@ -191,6 +221,8 @@ void step_backup(struct job *j)
 	stanza_need(j, &r);
 	timelines_archive_own(&r);
 	lineage_own(&r, &l);
+	if (move_future_aside(&r))
+		type = "full";
 	struct backup full = plan_backup(&r, &l, NULL, true);
 	if (type[0] == '\0')
 		type = full.json == NULL ||

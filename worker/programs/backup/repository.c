@@ -203,14 +203,19 @@ bool repo_select(const struct repo *r, const char *system_id, struct repo *out)
 	return out->db_count > 0;
 }
 
-bool repo_open(
-	const struct job *j, const char *which, const char *system_id, int major, struct repo *out)
+void repo_name(const struct job *j, const char *which, struct repo *out)
 {
 	*out = (struct repo){ .j = j,
 		.config = request_text(j, path_of("%s.config", which).s),
 		.stanza = request_text(j, path_of("%s.stanza", which).s) };
 	if (out->config[0] == '\0')
 		fail("the configuration of this member has no section backup");
+}
+
+bool repo_open(
+	const struct job *j, const char *which, const char *system_id, int major, struct repo *out)
+{
+	repo_name(j, which, out);
 	repo_read(out, system_id, major);
 	AUTO(gate) g = gate_read(j, out->system_id);
 	if (str_eq(which, "own"))

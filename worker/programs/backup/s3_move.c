@@ -141,12 +141,15 @@ void s3_move(const struct repo *r, const char *from, const char *to)
 	json_auto_t *options = read_options(r);
 	const char *last = strrchr(from, '/') + 1, *name;
 	json_t *entry;
-	if (strlen(last) != strlen("0000000200000000") || strchr(last, '.') != NULL) {
+	bool wal_directory =
+		strlen(last) == strlen("0000000200000000") && strchr(last, '.') == NULL;
+	bool backup = str_starts(from, "backup/") && strchr(last, '.') == NULL;
+	if (!wal_directory && !backup) {
 		move_object(options, from, to);
 		return;
 	}
-	json_auto_t *files =
-		repo_json(r, (const char *[]){ "repo-ls", "--output=json", from, NULL });
+	json_auto_t *files = repo_json(
+		r, (const char *[]){ "repo-ls", "--output=json", "--recurse", from, NULL });
 	json_object_foreach(files, name, entry)
 	{
 		if (str_eq(json_path_str(entry, "type"), "file"))

@@ -3,7 +3,8 @@
 #include <string.h>
 
 #include "common/ext/json.h"
-#include "worker/programs/backup/backup.h"
+#include "worker/programs/backup/aside.h"
+#include "worker/programs/backup/dates.h"
 
 /* Labels sort by age, and expiry never removes the newest backup. pgbackrest info would also list
  * backups whose files are gone. */
@@ -35,8 +36,8 @@ struct path stanza_loss(const struct repo *r)
 	const char *label = request_text(r->j, "remembered.backup");
 	const char *place = request_text(r->j, "place");
 	if (was[0] == '\0' ||
-		(r->db_count > 0 &&
-			(label[0] == '\0' || strcmp(stanza_newest_label(r).s, label) >= 0)))
+		(r->db_count > 0 && (label[0] == '\0' || dates_label_is_in_future(label) ||
+					    strcmp(stanza_newest_label(r).s, label) >= 0)))
 		return path_of("%s", "");
 	struct path what = r->db_count == 0 ? path_of("%s is missing or empty", place)
 					    : path_of("%s lacks the last backup, %s", place, label);
@@ -70,11 +71,51 @@ static void make_current(struct job *j, struct repo *r)
 	repo_need(j, r);
 }
 
+/* part is "archive" or "backup". */
+static json_t *list_part(const struct repo *r, const char *part, const char *pattern)
+{
+	return repo_json(r, (const char *[]){ "repo-ls", "--output=json", "--filter", pattern,
+				    path_of("%s/%s", part, r->stanza).s, NULL });
+}
+
+/* pgbackrest info fails for a stanza that has backup.info and lacks archive.info, as after a script
+ * has removed old files. Such a stanza counts as missing, since nothing in it can be used. */
+static void open_stanza(struct job *j, struct repo *out)
+{
+	repo_name(j, "own", out);
+	if (request_text(j, "remembered.place")[0] != '\0') {
+		json_auto_t *found = list_part(out, "archive", "^archive\\.info");
+		if (json_object_size(found) == 0)
+			return;
+	}
+	repo_open(j, "own", "", 0, out);
+}
+
+/* pgBackRest creates a stanza only in empty directories. */
+static void move_remains_aside(struct job *j, const struct repo *r, bool only_check)
+{
+	static const char *const parts[] = { "archive", "backup" };
+	struct path aside = aside_new_dir();
+	for (unsigned i = 0; i < ARRAY_LEN(parts); i++) {
+		struct path dir = path_of("%s/%s", parts[i], r->stanza);
+		json_auto_t *found = list_part(r, parts[i], "[^.]");
+		if (json_object_size(found) == 0)
+			continue;
+		if (request_text(j, "directory")[0] == '\0')
+			fail("%s in the repository still has files: move or remove them with the "
+			     "tools of that storage, or set another backup.repository",
+				dir.s);
+		respond_with(j, "remains", text_json(aside_shown(j, aside.s).s));
+		if (!only_check)
+			aside_move(r, aside.s, dir.s);
+	}
+}
+
 void stanza_need(struct job *j, struct repo *out)
 {
 	AUTO_FD lock = step_lock(j, "stanza");
 	(void)lock;
-	repo_open(j, "own", "", 0, out);
+	open_stanza(j, out);
 	struct path loss = stanza_loss(out);
 	if (loss.s[0] != '\0') {
 		respond_with(j, "lost", text_json(loss.s));
@@ -88,7 +129,7 @@ void step_new_repository(struct job *j)
 	struct repo r;
 	AUTO_FD lock = step_lock(j, "stanza");
 	(void)lock;
-	repo_open(j, "own", "", 0, &r);
+	open_stanza(j, &r);
 	struct path loss = stanza_loss(&r);
 	if (loss.s[0] == '\0' && r.db_count > 0)
 		fail("%s is not lost, so nothing was changed. To use another repository, set "
@@ -96,6 +137,9 @@ void step_new_repository(struct job *j)
 			request_text(j, "place"));
 	respond_with(j, "place", text_json(request_text(j, "place")));
 	respond_with(j, "lost", text_json(loss.s));
-	if (!json_is_true(json_path(j->request, "options.check")))
+	bool only_check = json_is_true(json_path(j->request, "options.check"));
+	if (r.db_count == 0)
+		move_remains_aside(j, &r, only_check);
+	if (!only_check)
 		make_current(j, &r);
 }

@@ -9,11 +9,11 @@
 #include "common/core/str.h"
 #include "common/core/utf8.h"
 #include "common/ext/json.h"
-#include "common/model/evidence.h"
 #include "worker/ha/cluster_ops/restore.h"
 #include "worker/server/cluster_ops/pg_upgrade.h"
 #include "worker/server/operations.h"
 #include "worker/server/upkeep.h"
+#include "worker/server/backup/expiry.h"
 #include "worker/server/backup/leader_history.h"
 #include "worker/server/backup/temporary_copy.h"
 #include "worker/server/backup/verification.h"
@@ -101,6 +101,9 @@ static void on_read(struct host *h, const struct host_reply *r, void *arg)
 		return;
 	utf8_copy(b->seen.label, sizeof(b->seen.label), json_path_or_empty(doc, "label"));
 	b->seen.known = true;
+	if (b->own_rival.ended_ms != 0 && b->seen.began_ms >= b->own_rival.ended_ms)
+		memset(&b->own_rival, 0, sizeof(b->own_rival));
+	utf8_copy(b->seen.missing, sizeof(b->seen.missing), json_path_or_empty(doc, "missing"));
 	json_decref(b->seen.backups);
 	b->seen.backups = json_incref(json_object_get(doc, "backups"));
 	b->seen.last_s = json_path_int(doc, "last");
@@ -129,11 +132,12 @@ static void read_when_due(struct backup *b, bool primary)
 	bool standby_leader = backup_configured(srv) && srv->g->set.standby_cluster && leads(srv) &&
 			      srv->probe.facts.in_recovery;
 	bool other = primary != b->seen.as_primary || standby_leader != b->seen.as_standby_leader ||
-		     timeline != b->seen.timeline ||
+		     timeline != b->seen.timeline || backup_is_in_future(b->seen.began_wall_s) ||
 		     srv->host.pg.generation != b->seen.generation ||
 		     srv->pg.settings_serial != b->seen.settings_serial;
-	/* Read the repository again after a change of role, timeline, postmaster or settings. Let a
-	 * running read finish first: on a primary, the same job creates a missing stanza. */
+	/* Read the repository again after a change of role, timeline, postmaster, settings or
+	 * clock. Let a running read finish first: on a primary, the same job creates a missing
+	 * stanza. */
 	if (other) {
 		b->seen.known = false;
 		b->seen.next_ms = b->seen.pause_ms = b->retry_ms = 0;
@@ -151,9 +155,11 @@ static void read_when_due(struct backup *b, bool primary)
 	b->seen.settings_serial = srv->pg.settings_serial;
 	b->seen.leader_last_s = leader_last_s;
 	b->seen.began_ms = clock_boot_ms();
+	b->seen.began_wall_s = clock_wall_us() / 1000000;
 	b->seen.next_ms = b->seen.began_ms + READ_EVERY_MS;
-	json_auto_t *options =
-		standby_leader ? json_pack("{s:s}", "upstream", srv->g->set.standby_host) : NULL;
+	json_auto_t *options = standby_leader
+				       ? json_pack("{s:s}", "upstream", srv->g->set.standby_host)
+				       : json_pack("{s:b}", "flush", b->own_rival.ended_ms != 0);
 	b->seen.job = backup_job(srv, "maintain", NULL, options, on_read, b);
 }
 
@@ -171,6 +177,20 @@ void backup_read_soon(struct server *srv)
 		b->seen.next_ms = b->seen.began_ms + READ_SOON_MS;
 }
 
+/* The archive lacks the WAL of that time. The next read closes the gap, or reports it. */
+void backup_note_rival(struct server *srv, const char *setting)
+{
+	struct backup *b = srv->backup;
+	if (setting != NULL) {
+		utf8_copy(b->own_rival.setting, sizeof(b->own_rival.setting), setting);
+		b->own_rival.ended_ms = 0;
+	} else if (b->own_rival.setting[0] != '\0' && b->own_rival.ended_ms == 0) {
+		b->own_rival.ended_ms = clock_boot_ms();
+		b->seen.next_ms = 0;
+		turn_want(srv->g, "backup");
+	}
+}
+
 void backup_read_now(struct server *srv)
 {
 	struct backup *b = srv->backup;
@@ -182,7 +202,7 @@ void backup_read_now(struct server *srv)
 
 /* ---- backups ---- */
 
-static void end_run(struct backup_run *run, json_t *result)
+void backup_run_end(struct backup_run *run, json_t *result)
 {
 	struct backup *b = run->b;
 	struct server *srv = b->srv;
@@ -192,6 +212,7 @@ static void end_run(struct backup_run *run, json_t *result)
 	run->result = result;
 	bool ok = step_outcome_of(run->result) == STEP_OK;
 	copy_text(run->error, run->result, "error");
+	expiry_note_error(srv, run->error);
 	if (ok)
 		event(srv->g, EVENT_OPERATION_FINISHED, .operation = what, .duration_ms = took_ms);
 	else
@@ -199,6 +220,9 @@ static void end_run(struct backup_run *run, json_t *result)
 			.reason = run->error);
 	log_line(ok ? LOG_INFO : LOG_WARNING, "%s ended after_ms=%lld result=%s%s%s", what,
 		(long long)took_ms, ok ? "ok" : "failed", ok ? "" : ": ", run->error);
+	if (json_path_str(run->result, "future_moved_to") != NULL)
+		log_warning("moved the backups that a wrong clock had dated in the future to %s",
+			json_path_str(run->result, "future_moved_to"));
 	if (json_path_str(run->result, "not_expired") != NULL)
 		log_warning(
 			"no old backup was deleted: %s", json_path_str(run->result, "not_expired"));
@@ -207,81 +231,6 @@ static void end_run(struct backup_run *run, json_t *result)
 	b->seen.known = false;
 	b->seen.next_ms = 0;
 	changed(srv);
-}
-
-static void on_expired(struct host *h, const struct host_reply *r, void *arg)
-{
-	struct backup *b = arg;
-	json_auto_t *doc = backup_response(b->srv, r->data, r->data_len, r->text);
-	json_t *result = b->taken;
-	(void)h;
-	b->taken = NULL;
-	if (json_path_str(doc, "evidence") != NULL)
-		log_info("expiry of backups was decided on %s", json_path_str(doc, "evidence"));
-	copy_text(b->expiry_error, r->cancelled ? NULL : doc, "error");
-	if (b->expiry_error[0] != '\0') {
-		log_warning("could not remove the expired backups: %s", b->expiry_error);
-		json_object_set_new(result, "not_expired", json_string(b->expiry_error));
-	} else if (json_object_get(doc, "not_expired") != NULL) {
-		json_object_set(result, "not_expired", json_object_get(doc, "not_expired"));
-	}
-	end_run(&b->backup, result);
-}
-
-/* Whether any member still has its data directory from before a restore, so that the restore may
- * yet be undone. Checking the leader is not enough: after a failover, the leader may be a member
- * that was cloned and has no old data. */
-static bool any_keeps_old_data(const struct server *srv)
-{
-	const struct cluster *c = srv->store->c;
-	bool keeps = restore_kept_peek(srv) != NULL;
-	for (unsigned i = 0; i < c->member_count; i++)
-		keeps = keeps || c->members[i].keeps_old_data;
-	return keeps;
-}
-
-/* The job checks the repository itself (worker/programs/backup/expire.c). */
-static bool expiry_is_permitted(const struct backup *b, json_t *result)
-{
-	struct evidence e = { 0 };
-	struct err err = ERR_INIT;
-	int64_t now_ms = clock_boot_ms();
-	const char *label = json_path_text(result, "backup.label");
-	if (label != NULL)
-		evidence_add(&e, EVIDENCE_BACKED_UP, now_ms, "%s", label);
-	evidence_add(&e, EVIDENCE_SETTING, now_ms, "retention of %lld full backups and %lld s",
-		(long long)b->set.retention.count, (long long)b->set.retention.span_s);
-	if (evidence_permits(&e, IRREVERSIBLE_EXPIRE, now_ms, &err))
-		return true;
-	json_object_set_new(result, "not_expired", json_string(err.text));
-	return false;
-}
-
-/* Starts the job that deletes expired backups, or returns false if none may be deleted now. This is
- * decided only after the backup, because the retention settings may have changed during it, and a
- * restore or an upgrade may have begun. */
-static bool begin_expiry(struct backup *b, json_t *result)
-{
-	struct server *srv = b->srv;
-	const struct retention *keep = &b->set.retention;
-	const struct restore *restore = restore_peek(srv->store->c);
-	if (!backup_configured(srv) || !backup_is_primary(srv) || !server_may_run(srv, CMD_EXPIRE))
-		return false;
-	if (b->retention_doubt[0] != '\0') {
-		json_object_set_new(result, "not_expired", json_string(b->retention_doubt));
-		return false;
-	}
-	if ((keep->count == 0 && keep->span_s == 0) || !expiry_is_permitted(b, result))
-		return false;
-	bool can_undo = restore != NULL && any_keeps_old_data(srv);
-	json_auto_t *options =
-		json_pack("{s:s,s:I,s:I,s:I}", "after", json_path_or_empty(result, "backup.label"),
-			"count", (json_int_t)keep->count, "span", (json_int_t)keep->span_s,
-			"restored_at", (json_int_t)(can_undo ? restore->data_id / 1000 : 0));
-	b->taken = result;
-	b->expiring = *keep;
-	b->backup.job = backup_job(srv, "expire", NULL, options, on_expired, b);
-	return true;
 }
 
 /* A standby leader holds the key too. While PostgreSQL does not answer, its role stays. */
@@ -308,8 +257,8 @@ static void on_run(struct host *h, const struct host_reply *r, void *arg)
 	(void)h;
 	if (r->cancelled)
 		json_object_set_new(result, "error", json_string(cancel_reason(b->srv)));
-	if (step_outcome_of(result) != STEP_OK || !begin_expiry(b, result))
-		end_run(run, result);
+	if (step_outcome_of(result) != STEP_OK || !expiry_begin_after(b, result))
+		backup_run_end(run, result);
 }
 
 void backup_run_begin(struct backup_run *run, uint64_t job)
@@ -361,29 +310,9 @@ static void follow_schedule(struct backup *b)
 		backup_start(srv, NULL);
 }
 
-/* An operation such as a restore may need the old backups and their WAL. */
-static bool expiry_is_outdated(const struct backup *b)
-{
-	return !server_may_run(b->srv, CMD_EXPIRE) || b->retention_doubt[0] != '\0' ||
-	       b->expiring.count != b->set.retention.count ||
-	       b->expiring.span_s != b->set.retention.span_s;
-}
-
-static void on_abandoned(struct host *h, const struct host_reply *r, void *arg)
-{
-	(void)h;
-	(void)r;
-	(void)arg;
-}
-
-/* Nothing tells by which settings the previous worker began an expiry. The next backup repeats it.
- */
 static void cancel_unwanted(struct backup *b)
 {
 	struct server *srv = b->srv;
-	uint64_t orphan = host_job_adopt(&srv->host, "pgregent-backup expire", on_abandoned, NULL);
-	if (orphan != 0)
-		host_job_cancel(&srv->host, orphan);
 	if (b->backup.job == 0 || b->cancelled_job == b->backup.job)
 		return;
 	if ((backup_configured(srv) || backup_scripted(srv)) && may_back_up(srv) &&
@@ -401,6 +330,7 @@ void backup_follow(struct server *srv)
 		return;
 	adopt(&b->backup, b->script.on ? BACKUP_SCRIPT_JOB : "pgregent-backup backup");
 	cancel_unwanted(b);
+	expiry_follow(b);
 	backup_repository_note_move(srv);
 	if (!backup_configured(srv) && !backup_scripted(srv))
 		return;

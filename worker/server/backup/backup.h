@@ -41,6 +41,11 @@ struct backup {
 	/* Name of a parameter, such as archive_command, that the dynamic configuration sets and
 	 * that keeps the agent from setting up WAL archiving; NULL = none. */
 	const char *rival;
+	/* Such a parameter in PostgreSQL's own files. It stays until the archive was examined. */
+	struct {
+		char setting[BACKUP_TEXT_BYTES];
+		int64_t ended_ms; /* 0 = it is still set */
+	} own_rival;
 	bool clones;	    /* a new replica tries the repository before pg_basebackup */
 	bool files_written; /* the files for pgregent-backup in the runtime directory are current */
 	bool fetch_paused;
@@ -51,7 +56,7 @@ struct backup {
 	struct {
 		uint64_t job;
 		bool as_primary, as_standby_leader, known;
-		int64_t timeline, began_ms, next_ms, pause_ms;
+		int64_t timeline, began_ms, began_wall_s, next_ms, pause_ms;
 		uint64_t generation;
 		unsigned settings_serial;
 		/* The time of the last backup, according to the leader's member key. It is copied
@@ -67,14 +72,22 @@ struct backup {
 		char damaged[BACKUP_TEXT_BYTES]; /* list of the last backup's damaged files */
 		/* What the archive has that no leader wrote; "" and 0 = nothing. */
 		char false_segment[32];
+		char missing[32]; /* the first segment that the last backup needs in vain */
 		int64_t foreign_timeline;
 	} seen;
 	struct backup_run backup, verify;
 	int64_t retry_ms, retry_pause_ms; /* when a failed backup may be retried, and the backoff */
 	uint64_t cancelled_job;
+	/* expiry.c */
 	json_t *taken; /* result of a finished backup, kept while old backups are deleted; owned */
 	struct retention expiring; /* the retention by which they are deleted */
 	char expiry_error[BACKUP_TEXT_BYTES];
+	struct { /* the expiry in a full repository */
+		uint64_t job;
+		bool cancelled;
+		int64_t full_until_ms, again_ms;
+		char why_not[BACKUP_TEXT_BYTES];
+	} room;
 	struct verification *verification;     /* verification.h */
 	struct temporary_copy *temporary_copy; /* temporary_copy.h */
 	/* backup_repository.c */
@@ -176,10 +189,13 @@ void backup_follow(struct server *srv); /* after each iteration of the event loo
 /* Starts a backup, or returns the running one. If type is NULL, the schedule chooses the type. */
 const struct backup_run *backup_start(struct server *srv, const char *type);
 void backup_run_begin(struct backup_run *run, uint64_t job);
+void backup_run_end(struct backup_run *run, json_t *result); /* takes the result */
 /* Suspends the deletion of old backups for the reason `why`, which is borrowed; "" resumes it. */
 void backup_suspend_expiry(struct server *srv, const char *why);
 /* Brings the next read of the repository forward. Called while WAL archiving fails. */
 void backup_read_soon(struct server *srv);
+/* Called with the setting that replaces the agent's archive_command at present, or with NULL. */
+void backup_note_rival(struct server *srv, const char *setting);
 void backup_read_now(struct server *srv);	 /* after a command has changed the archive */
 json_t *backup_report(const struct server *srv); /* the field "backups" of a member's report */
 void backup_describe(const struct server *srv, bool for_key, json_t *out);

@@ -56,6 +56,7 @@ void backup_repository_describe(const struct server *srv, json_t *request)
 	char place[REPOSITORY_PLACE_BYTES];
 	place_of(&srv->backup->set.own, place);
 	json_object_set_new(request, "place", json_string(place));
+	json_object_set_new(request, "interval", json_integer(srv->backup->set.interval_s));
 	json_object_set_new(request, "stanza_pending", json_boolean(!stanza_is_current(srv)));
 	if (json_object_get(options, "repo1-type") == NULL &&
 		json_object_get(options, "repo1-host") == NULL)

@@ -38,8 +38,10 @@ bool backup_script_due(struct backup *b)
 	 * clock. If that clock is behind, a new backup would seem too old and be repeated. */
 	bool taken = step_outcome_of(b->backup.result) == STEP_OK &&
 		     b->script.timeline == b->seen.timeline &&
-		     b->backup.id / 1000 >= b->script.due_s;
-	return !taken && b->seen.last_start_s < b->script.due_s;
+		     b->backup.id / 1000 >= b->script.due_s &&
+		     !backup_is_in_future(b->backup.id / 1000);
+	return !taken && (b->seen.last_start_s < b->script.due_s ||
+				 backup_is_in_future(b->seen.last_start_s));
 }
 
 static void add_option(struct host_cmd *cmd, const char *name, const char *value)

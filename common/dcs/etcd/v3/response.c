@@ -102,7 +102,8 @@ static const struct {
 	{ "unable to get local issuer", "cacert must name the authority that signed it" },
 	{ "no alternative certificate subject name",
 		"the server's certificate does not match the configured host name" },
-	{ "certificate has expired", "the certificate of the server must be renewed" },
+	{ "certificate has expired", "the certificate of the server must be renewed, or the clock "
+				     "of this node is wrong" },
 	{ "certificate required", "etcd requires a client certificate: set cert and key" },
 	{ "bad certificate",
 		"etcd requires a client certificate that it trusts: check cert and key" },
