@@ -215,6 +215,19 @@ static struct found search(const char *scope, const char *name)
 	return f;
 }
 
+static _Noreturn void fail_without_agent(const char *scope)
+{
+	struct local_config config;
+	struct err err = ERR_INIT;
+	if (access(AGENT_CONFIG, R_OK) == 0 && local_load(&config, AGENT_CONFIG, &err) != ERR_OK)
+		fail("The agent does not run on this host, and cannot start: %s. Correct that, and "
+		     "start its service",
+			err.text);
+	fail("The agent%s%s does not run on this host: start its service, or give its "
+	     "configuration with -c to read the DCS",
+		scope != NULL ? " of cluster " : "", scope != NULL ? scope : "");
+}
+
 static bool find_socket(struct ctl *c, const char *scope, const char *name)
 {
 	struct found f = search(scope, name);
@@ -230,9 +243,7 @@ static bool find_socket(struct ctl *c, const char *scope, const char *name)
 		put_format(c->socket, sizeof(c->socket), "%.*s", (int)f.all.len - 1, f.all.data);
 	buf_done(&f.all);
 	if (f.count == 0 && f.ended > 0)
-		fail("The agent%s%s does not run on this host: start its service, or give its "
-		     "configuration with -c to read the DCS",
-			scope != NULL ? " of cluster " : "", scope != NULL ? scope : "");
+		fail_without_agent(scope);
 	if (f.count == 0)
 		return false;
 	become_owner(c->socket);

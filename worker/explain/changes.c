@@ -180,7 +180,9 @@ static void postgres_changes(struct explain *ex)
 		(pg->exit_class != EXIT_CLASS_CODE && pg->exit_class != EXIT_CLASS_SIGNAL))
 		return;
 	if (pg->exit_class == EXIT_CLASS_CODE && pg->exit_code == 0) {
-		event(ex->g, EVENT_POSTGRES_STOPPED, .count = 0);
+		bool lost = ex->seen.lock_file_lost_generation == pg->generation;
+		event(ex->g, EVENT_POSTGRES_STOPPED,
+			.reason = lost ? "its postmaster.pid was removed or overwritten" : "");
 		return;
 	}
 	snprintf(reason, sizeof(reason), "%s %d",

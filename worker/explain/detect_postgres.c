@@ -190,6 +190,26 @@ static bool detect_agent_waits(struct explain *ex)
 	return true;
 }
 
+/* A server that shuts down also removes the file, but says "stopping" there first. */
+static void detect_lost_lock_file(struct explain *ex)
+{
+	const struct msg_pg_event *pg = &ex->server->host.pg;
+	const struct pg_files *files = &ex->server->files;
+	struct last_seen *seen = &ex->seen;
+	if (pg->state != PG_PROC_RUNNING || !files->valid || !files->dir_readable ||
+		!files->control.valid)
+		return;
+	if (files->open_pid == pg->pid || files->stopping) {
+		seen->lock_file_generation = files->stopping ? 0 : pg->generation;
+		seen->lock_file_lost_generation = 0;
+	} else if (seen->lock_file_generation == pg->generation && ex->server->probe.facts.valid &&
+		   files->control.state != PG_DB_SHUTDOWNED &&
+		   files->control.state != PG_DB_SHUTDOWNED_IN_RECOVERY) {
+		seen->lock_file_lost_generation = pg->generation;
+		condition_holds(&ex->conditions, CONDITION_LOCK_FILE_LOST, .count = 0);
+	}
+}
+
 void detect_postgres(struct explain *ex)
 {
 	const struct server *srv = ex->server;
@@ -201,6 +221,7 @@ void detect_postgres(struct explain *ex)
 	if (!broken && !srv->hang.pulse.lasting)
 		detect_queries_fail(ex);
 	detect_outage(ex);
+	detect_lost_lock_file(ex);
 	if (ex->view->watchdog_failed)
 		condition_holds(&ex->conditions, CONDITION_WATCHDOG_UNUSABLE, .count = 0);
 	if (f->valid && f->in_recovery && !broken)

@@ -6,6 +6,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "common/core/buf.h"
 #include "common/core/str.h"
 #include "common/core/utf8.h"
 
