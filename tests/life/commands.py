@@ -18,7 +18,7 @@ BEGAN = re.compile(r"Each member restores|Stopping the primary|(preparing|revert
                    r"safely repeat|removed the old|details: 5\d\d|status code=5\d\d|not accessible|not respond|status unknown|may still take effect|"
                    r"temporary copy")
 ALLOW_SLOT_LOSS = "--allow-slot-loss"
-GUARDS_SLOTS = re.compile(r"switchover --candidate|restart \S+ --rolling|restore --(to|undo)(?!.*--(check|copy))|pg-upgrade --(to|back)(?!.*--check)")
+GUARDS_SLOTS = re.compile(r"^switchover|^restart .*--rolling")
 
 
 def guards_slots(words: list | tuple) -> bool:

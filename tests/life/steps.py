@@ -208,7 +208,7 @@ class Life(clocks.Clocks, mistakes.Mistakes, durability.Durability):
         if not site.undisturbed():
             return False
         for words in (["demote-cluster", "--restore-command", "false"], ["promote-cluster"]):
-            command = site.any_node().type("pgregentctl", *words, "--force", *[ALLOW_SLOT_LOSS] * bool(site.subscriber))
+            command = site.any_node().type("pgregentctl", *words, "--force")
             site.counts[words[0], "done" if command.ok else "refused"] += 1
         self.judge.settle()
         return True

@@ -219,8 +219,6 @@ class TwoSites:
 
     def change_role(self, site: Site, verb: str, *options: str) -> Command:
         command = site.any_node().type("pgregentctl", verb + "-cluster", *options, answer="y\n")
-        if not command.ok and site.subscriber and commands.ALLOW_SLOT_LOSS in command.output:
-            command = command.host.type("pgregentctl", verb + "-cluster", *options, commands.ALLOW_SLOT_LOSS, answer="y\n")
         site.counts[verb + "-cluster", "done" if command.ok else "refused"] += 1
         return command
 
