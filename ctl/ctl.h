@@ -76,6 +76,9 @@ const char *command_notes(const char *command);
 void put_copy(char *dst, size_t dst_len, const char *src);
 void put_format(char *dst, size_t dst_len, const char *fmt, ...) PRINTF(3, 4);
 
+/* dcs_url.c: changes c->tree. */
+void dcs_url_apply(struct ctl *c);
+
 /* source.c: configuration, store, local socket */
 void source_open(struct ctl *c);
 /* A configuration was named, or an agent runs on this node. Needs no source_open. */

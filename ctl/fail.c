@@ -2,6 +2,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "common/core/root.h"
 #include "ctl/ctl.h"
 
 static const char *prog_name = "pgregentctl";
@@ -29,7 +30,7 @@ void fail(const char *fmt, ...)
 	va_start(ap, fmt);
 	(void)fprintf(stderr, "Error: %s", error_prefix);
 	(void)vfprintf(stderr, fmt, ap);
-	(void)fputs("\n", stderr);
+	(void)fprintf(stderr, "%s\n", root_hint());
 	va_end(ap);
 	exit(error_status);
 }
@@ -58,7 +59,7 @@ void fail_usage(const char *fmt, ...)
 		command_name != NULL ? " " : "", command_name != NULL ? command_name : "");
 	va_start(ap, fmt);
 	(void)vfprintf(stderr, fmt, ap);
-	(void)fputs("\n", stderr);
+	(void)fprintf(stderr, "%s\n", root_hint());
 	va_end(ap);
 	exit(error_status != 1 ? error_status : 2);
 }

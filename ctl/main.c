@@ -6,6 +6,7 @@
 #include <string.h>
 #include <time.h>
 
+#include "common/config/agent_user.h"
 #include "common/core/log.h"
 #include "common/core/str.h"
 #include "common/core/text_input.h"
@@ -468,9 +469,15 @@ int main(int argc, char **argv)
 		prog_name = slash != NULL ? slash + 1 : argv[0];
 	usage_set(prog_name, NULL, NULL);
 	companion_fn companion = companion_find(prog_name);
-	if (companion != NULL)
+	if (companion == NULL)
+		log_open("", 2, level_of_environment());
+	/* In a container without capabilities root stays root, and the commands that need no
+	 * login still work. */
+	(void)agent_user_enter();
+	if (companion != NULL) {
+		AUTO_ROOT root = root_for(ROOT_RUNS_COMPANION);
 		return companion(argc, argv);
-	log_open("", 2, level_of_environment());
+	}
 	log_set_sink(write_log);
 	c.as_patronictl = str_starts(prog_name, "patronictl");
 	/* Patroni's scripts may have to name a cluster or a member that ends with a blank. */

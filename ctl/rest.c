@@ -1,8 +1,6 @@
 /* REST calls to members and to the agent of this node. Part of pgregentctl. */
 #include <stdlib.h>
 #include <string.h>
-#include <sys/stat.h>
-#include <unistd.h>
 
 #include "common/core/clock.h"
 #include "common/core/str.h"
@@ -100,20 +98,14 @@ json_t *agent_configuration(const struct ctl *c)
 {
 	struct err err = ERR_INIT;
 	struct local_config agent = { 0 };
-	struct stat st;
 	char dir[LIMIT_PATH];
 	const char *slash = strrchr(c->socket, '/');
-	uid_t me = geteuid();
-	if (slash == NULL || lstat(c->socket, &st) < 0 ||
-		!str_copy_n(dir, sizeof(dir), c->socket, (size_t)(slash - c->socket)))
+	if (slash == NULL || !str_copy_n(dir, sizeof(dir), c->socket, (size_t)(slash - c->socket)))
 		return NULL;
-	bool other = me != st.st_uid && seteuid(st.st_uid) == 0;
 	json_t *tree = local_restore(&agent, dir, &err) == ERR_OK ? json_incref(agent.tree) : NULL;
-	if (other && seteuid(me) < 0)
-		fail("Could not switch back to user %u: %m", me);
 	local_done(&agent);
 	if (tree != NULL)
-		root_note_configuration(c->socket, tree);
+		root_trust_names(false);
 	return tree;
 }
 

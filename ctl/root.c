@@ -8,64 +8,37 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "common/config/agent_user.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
 
-static struct agent_user agent;
 static bool has_left, has_left_directory;
-
-void root_note_configuration(const char *path, const json_t *tree)
-{
-	if (getuid() != 0)
-		return;
-	agent_user_guess(path, tree, &agent);
-	if (agent_user_decides(path, tree))
-		agent_user_opens_files(&agent);
-}
 
 void root_leave(void)
 {
-	if (getuid() != 0)
+	if (!root_has_started_us() || has_left)
 		return;
-	if (agent.uid == 0)
-		agent_user_guess(NULL, NULL, &agent);
-	if (!agent_user_become(&agent))
-		fail("Could not switch to the user %s: %m", agent.name);
+	if (!root_give_up())
+		fail("Could not switch to the agent's user: %m");
 	has_left = true;
 	/* libpq looks for its default files there, and fails if it may not. A file of services
 	 * there could add any parameter. */
-	const struct passwd *entry = getpwuid(agent.uid);
+	const struct passwd *entry = getpwuid(getuid());
 	if (setenv("HOME", entry != NULL ? entry->pw_dir : "/", 1) < 0 || unsetenv("PGSERVICE") < 0)
 		fail("Could not set HOME: %m");
 }
 
-bool root_has_started_us(void)
-{
-	return has_left || getuid() == 0;
-}
-
-/* With only these, root stays root, and libpq finds root's own ~/.pgpass and certificates. */
-static bool names_no_file(const char *key)
-{
-	static const char *const plain[] = { "host", "port", "user", "password", "dbname",
-		"options", "replication", "fallback_application_name", "connect_timeout",
-		"tcp_user_timeout", "keepalives_idle", "keepalives_interval", NULL };
-	return str_among(key, plain);
-}
-
 void root_guard_libpq(const char *const *keys, const char *const *values)
 {
-	for (unsigned i = 0; root_has_started_us() && keys[i] != NULL; i++) {
-		if (values[i] == NULL || names_no_file(keys[i]))
-			continue;
+	if (!root_has_started_us() || root_is_in_scope())
+		return;
+	for (unsigned i = 0; keys[i] != NULL; i++) {
 		/* Even with the user's IDs, that library could type into root's terminal. */
-		if (str_eq(keys[i], "sslkey") && strchr(values[i], ':') != NULL)
+		if (str_eq(keys[i], "sslkey") && values[i] != NULL &&
+			strchr(values[i], ':') != NULL)
 			fail("An sslkey in postgresql.authentication has a colon, so libpq would "
-			     "load "
-			     "it as a library. Check that setting; root must not use it");
-		root_leave();
+			     "load it as a library. Check that setting; root must not use it");
 	}
+	root_leave();
 }
 
 /* Root's other variables may hold secrets, and name files that only root can use. HOME is

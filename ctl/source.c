@@ -9,25 +9,23 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "common/config/agent_user.h"
 #include "common/core/wait.h"
 #include "common/model/managed.h"
 #include "common/core/duty.h"
-#include "common/core/file_user.h"
 #include "common/core/str.h"
-#include "common/dcs/etcd/embedded/embedded.h"
 #include "common/ext/json.h"
 #include "common/model/defaults.h"
 #include "common/model/stores.h"
 #include "ctl/ctl.h"
 #include "ctl/groups.h"
-#include "ctl/root.h"
 
 #define SOCKET_WAIT_MS 15000
 
 static const char *config_path(const struct ctl *c, char *buf, size_t len)
 {
 	if (c->config_path != NULL) {
-		if (access(c->config_path, R_OK) != 0)
+		if (!caller_may_read(c->config_path))
 			fail("Provided config file %s not existing or no read rights. Check the "
 			     "-c/--config-file parameter",
 				c->config_path);
@@ -38,106 +36,7 @@ static const char *config_path(const struct ctl *c, char *buf, size_t len)
 			  ? str_format(buf, len, "%s/patroni/patronictl.yaml", xdg)
 			  : str_format(buf, len, "%s/.config/patroni/patronictl.yaml",
 				    home != NULL ? home : "");
-	return ok && access(buf, R_OK) == 0 ? buf : NULL;
-}
-
-static void set_host(json_t *section, const char *scheme, const char *host, int port)
-{
-	char text[LIMIT_URL];
-	bool v6 = strchr(host, ':') != NULL;
-	if (!str_format(text, sizeof(text), "%s%s%s:%d", v6 ? "[" : "", host, v6 ? "]" : "", port))
-		fail("Host name in --dcs-url is too long: %s", host);
-	static const char *const other[] = { "url", "srv", "proxy", "host", "hosts", "port" };
-	for (size_t i = 0; i < ARRAY_LEN(other); i++)
-		(void)json_object_del(section, other[i]);
-	if (strcmp(scheme, "zookeeper") == 0)
-		(void)json_object_set_new(section, "hosts", json_pack("[s]", text));
-	else if (strcmp(scheme, "exhibitor") == 0) {
-		(void)json_object_set_new(section, "hosts", json_pack("[s]", host));
-		(void)json_object_set_new(section, "port", json_integer(port));
-	} else {
-		(void)json_object_set_new(section, "host", json_string(text));
-	}
-}
-
-/* Another node of the store that the nodes are themselves: the file has the certificates. */
-static void set_raft(struct ctl *c, const char *host, int port)
-{
-	struct raft_settings s;
-	struct err err = ERR_INIT;
-	char place[LIMIT_URL];
-	bool v6 = strchr(host, ':') != NULL;
-	if (raft_read(&s, json_object_get(c->tree, "raft"), &err) != ERR_OK)
-		fail("--dcs-url: the section raft of the configuration is needed, too: %s",
-			err.text);
-	json_t *section = raft_as_etcd3(&s);
-	if (section == NULL ||
-		!str_format(place, sizeof(place), v6 ? "https://[%s]:%d" : "https://%s:%d", host,
-			port + RAFT_CLIENT_PORT))
-		fail("--dcs-url: %s is too long", host);
-	(void)json_object_set_new(section, "hosts", json_pack("[s]", place));
-	(void)json_object_set_new(section, "use_proxies", json_true()); /* this one alone */
-	for (unsigned i = 0; i < store_name_count; i++)
-		(void)json_object_del(c->tree, store_names[i].name);
-	(void)json_object_set_new(c->tree, "etcd3", section);
-	put_copy(c->told, sizeof(c->told), "raft");
-}
-
-/* [scheme://][host][:port][/namespace] over the file; settings of the same store stay. */
-static void apply_dcs_url(struct ctl *c)
-{
-	const char *rest = c->dcs_url, *mark = strstr(rest, "://");
-	char scheme[16] = "", address[LIMIT_URL], host[LIMIT_URL];
-	if (mark != NULL) {
-		if (!str_copy_n(scheme, sizeof(scheme), rest, (size_t)(mark - rest)))
-			fail("Unknown dcs scheme: %.*s", (int)(mark - rest), rest);
-		rest = mark + 3;
-	}
-	size_t len = strcspn(rest, "/");
-	const char *space = rest + len;
-	if (!str_copy_n(address, sizeof(address), rest, len))
-		fail("--dcs-url is too long");
-	const char *at = strrchr(address, '@');
-	const char *place = at != NULL ? at + 1 : address;
-	int port = -1;
-	if (place[0] == ':') {
-		char with_host[LIMIT_URL];
-		if (!str_format(with_host, sizeof(with_host), "localhost%s", place) ||
-			!local_split_address(with_host, -1, host, sizeof(host), &port))
-			fail("--dcs-url: %s is not an address", place);
-	} else if (place[0] == '\0') {
-		put_copy(host, sizeof(host), "localhost");
-	} else if (!local_split_address(place, -1, host, sizeof(host), &port)) {
-		fail("--dcs-url: %s is not an address", place);
-	}
-	const struct store_name *s = NULL;
-	for (unsigned i = 0; i < store_name_count && s == NULL; i++) {
-		const struct store_name *n = &store_names[i];
-		if (n->port != 0 &&
-			(scheme[0] != '\0' ? strcmp(scheme, n->name) == 0 : port == n->port))
-			s = n;
-	}
-	if (s == NULL && scheme[0] != '\0')
-		fail("Unknown dcs scheme: %s", scheme);
-	/* Without a scheme the port decides; pgregent and etcd of today speak the v3 interface. */
-	const char *name = s != NULL ? s->name : "etcd";
-	if (scheme[0] == '\0' && strcmp(name, "etcd") == 0)
-		name = json_object_get(c->tree, "etcd") == NULL ? "etcd3" : "etcd";
-	if (space[0] == '/' && space[1] != '\0')
-		(void)json_object_set_new(c->tree, "namespace", json_string(space + 1));
-	if (strcmp(name, "raft") == 0) {
-		set_raft(c, host, port > 0 ? port : s->port);
-		return;
-	}
-	json_t *section = json_deep_copy(json_object_get(c->tree, name));
-	if (!json_is_object(section)) {
-		json_decref(section);
-		section = json_object();
-	}
-	set_host(section, name, host, port > 0 ? port : s != NULL ? s->port : DEFAULT_ETCD_PORT);
-	for (unsigned i = 0; i < store_name_count; i++)
-		(void)json_object_del(c->tree, store_names[i].name);
-	(void)json_object_set_new(c->tree, name, section);
+	return ok && caller_may_read(buf) ? buf : NULL;
 }
 
 /* Sockets <dir>/<scope>.<name>/api.sock. */
@@ -157,6 +56,7 @@ static bool has_ended(const char *dir, const char *agent)
 /* scope and name: NULL = any. */
 static void search_dir(const char *dir, const char *scope, const char *name, struct found *f)
 {
+	agent_user_follow(dir);
 	DIR *d = opendir(dir);
 	if (d == NULL)
 		return;
@@ -171,9 +71,10 @@ static void search_dir(const char *dir, const char *scope, const char *name, str
 			lstat(path, &st) != 0 || !S_ISSOCK(st.st_mode))
 			continue;
 		/* In a directory that everybody may write, only our own or root's counts. */
-		if (st.st_uid != geteuid() && st.st_uid != 0 && geteuid() != 0 &&
-			str_starts(dir, "/tmp/"))
+		if (st.st_uid != root_caller_uid() && st.st_uid != 0 && str_starts(dir, "/tmp/") &&
+			(!root_has_started_us() || str_starts(dir, "/tmp/pgregent-0")))
 			continue;
+		agent_user_follow(path);
 		if (has_ended(dir, e->d_name)) {
 			f->ended++;
 			continue;
@@ -184,17 +85,6 @@ static void search_dir(const char *dir, const char *scope, const char *name, str
 	closedir(d);
 }
 
-/* Root without its capabilities, as in many a container, may not write to the socket: its owner
- * may.
- */
-static void become_owner(const char *path)
-{
-	struct stat st;
-	if (geteuid() == 0 && access(path, W_OK) < 0 && stat(path, &st) == 0 &&
-		(setegid(st.st_gid) < 0 || seteuid(st.st_uid) < 0))
-		fail("%s is not writable, and could not switch to user %u: %m", path, st.st_uid);
-}
-
 /* Those of the first directory that has any. */
 static struct found search(const char *scope, const char *name)
 {
@@ -203,13 +93,15 @@ static struct found search(const char *scope, const char *name)
 	const char *run = getenv("RUNTIME_DIRECTORY"), *base = getenv("XDG_RUNTIME_DIR");
 	if (base != NULL && base[0] != '\0')
 		put_format(xdg, sizeof(xdg), "%s/pgregent", base);
-	put_format(tmp, sizeof(tmp), "/tmp/pgregent-%u", (unsigned)geteuid());
+	put_format(tmp, sizeof(tmp), "/tmp/pgregent-%u", (unsigned)root_caller_uid());
 	if (run != NULL) /* systemd: a list with colons; the supervisor takes the first, too */
 		put_format(first, sizeof(first), "%.*s", (int)strcspn(run, ":"), run);
+	struct agent_user before = *agent_user_peek();
 	const char *dirs[] = { first, "/run/pgregent", xdg, tmp };
 	for (size_t i = 0; i < ARRAY_LEN(dirs) && f.count == 0; i++)
 		if (dirs[i][0] != '\0')
 			search_dir(dirs[i], scope, name, &f);
+	agent_user_return_to(&before);
 	if (f.all.failed)
 		fail("Too many agents on this host");
 	return f;
@@ -246,7 +138,7 @@ static bool find_socket(struct ctl *c, const char *scope, const char *name)
 		fail_without_agent(scope);
 	if (f.count == 0)
 		return false;
-	become_owner(c->socket);
+	agent_user_follow(c->socket);
 	struct stat st;
 	if (euidaccess(c->socket, W_OK) < 0 && errno == EACCES && stat(c->socket, &st) == 0) {
 		const struct passwd *p = getpwuid(st.st_uid);
@@ -273,7 +165,7 @@ void source_each_agent(struct ctl *c, void (*fn)(struct ctl *c))
 		next = p + strcspn(p, "\n");
 		*next++ = '\0';
 		put_copy(c->socket, sizeof(c->socket), p);
-		become_owner(p);
+		agent_user_follow(p);
 		fn(c);
 	}
 	buf_done(&f.all);
@@ -293,14 +185,13 @@ void source_open(struct ctl *c)
 {
 	struct err err = ERR_INIT;
 	char buf[LIMIT_PATH], others[256];
-	if (local_load(&c->local, config_path(c, buf, sizeof(buf)), &err) != ERR_OK)
+	if (local_load_for_caller(&c->local, config_path(c, buf, sizeof(buf)), &err) != ERR_OK)
 		fail("%s", err.text);
 	c->store_named = names_store(&c->local);
 	local_fit(&c->local, NULL);
 	c->tree = json_is_object(c->local.tree) ? json_deep_copy(c->local.tree) : json_object();
-	root_note_configuration(c->local.path, c->tree);
 	if (c->dcs_url != NULL)
-		apply_dcs_url(c);
+		dcs_url_apply(c);
 	c->store = dcs_choose(c->tree, c->backend, others, sizeof(others), &err) == ERR_OK;
 	if (c->told[0] == '\0')
 		put_copy(c->told, sizeof(c->told), c->backend);
@@ -394,16 +285,14 @@ void source_connect(struct ctl *c, const char *scope)
 			ns != NULL ? ns : DEFAULT_NAMESPACE) ||
 		!str_copy(c->dcs_scope, sizeof(c->dcs_scope), scope))
 		fail("Cluster name %s is longer than %d bytes", scope, LIMIT_NAME - 1);
-	struct file_user before = file_user_enter();
 	if (dcs_open(&c->dcs, &cfg, &c->loop, c->http, &err) != ERR_OK)
 		fail("%s", err.text);
-	file_user_leave(before);
 }
 
 /* On a node whose agent is down, the agent's file leads to the DCS and to the other members. */
 static void fall_back_to_agents_file(struct ctl *c, const char *scope)
 {
-	if (c->store || c->config_path != NULL || access(AGENT_CONFIG, R_OK) != 0 ||
+	if (c->store || c->config_path != NULL || !caller_may_read(AGENT_CONFIG) ||
 		c->socket[0] != '\0' || find_socket(c, scope, NULL))
 		return;
 	source_close(c);
@@ -442,8 +331,7 @@ bool source_may_be_cluster(struct ctl *c, const char *word)
 	buf_done(&named.all);
 	buf_done(&all.all);
 	return named.count + named.ended > 0 ||
-	       (own == NULL && all.count != 1 &&
-		       (all.count > 1 || access(AGENT_CONFIG, R_OK) != 0));
+	       (own == NULL && all.count != 1 && (all.count > 1 || !caller_may_read(AGENT_CONFIG)));
 }
 
 void source_socket(struct ctl *c, const char *word)
@@ -475,10 +363,8 @@ static void submit(struct ctl *c, const struct dcs_op *op, struct pending *w)
 	/* The store ends every operation by its budget; this bound is for a fault in it. */
 	int64_t timeout_ms =
 		3 * source_timing_ms(c, "retry_timeout", DEFAULT_RETRY_TIMEOUT_S * 1000) + 5000;
-	struct file_user before = file_user_enter();
 	(void)dcs_submit(c->dcs, op, on_done, w);
 	enum err_code rc = wait_in_loop(&c->loop, &w->done, timeout_ms, &err);
-	file_user_leave(before);
 	if (rc == ERR_TIMEOUT)
 		fail("%s does not answer", c->told);
 	if (rc != ERR_OK)

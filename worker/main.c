@@ -12,6 +12,7 @@
 #include <unistd.h>
 
 #include "common/config/access/rules_trial.h"
+#include "common/config/agent_user.h"
 #include "common/config/load/env.h"
 #include "common/core/log.h"
 #include "common/core/signals.h"
@@ -269,6 +270,8 @@ int main(int argc, char **argv)
 {
 	struct err err = ERR_INIT;
 	struct options options;
+	/* The supervisor starts a worker as the agent's user, so this concerns the other modes. */
+	(void)agent_user_enter();
 	if (argc == 2 && str_eq(argv[1], DELIVER_OPTION))
 		return (int)oneshot_deliver();
 	if (argc == 2 && str_eq(argv[1], CHECK_SUBSCRIPTION_OPTION))

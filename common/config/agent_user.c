@@ -1,8 +1,6 @@
 /* See agent_user.h. */
 #include "common/config/agent_user.h"
 
-#include <errno.h>
-#include <grp.h>
 #include <limits.h>
 #include <pwd.h>
 #include <stdio.h>
@@ -11,12 +9,17 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "common/core/file_user.h"
-#include "common/core/invariant.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
 
 #define NOBODY 65534
+
+static struct {
+	struct agent_user user;
+	bool is_chosen;	       /* by the caller */
+	bool has_written;      /* it controls a file of the configuration */
+	char config[PATH_MAX]; /* as the caller has named it */
+} acting;
 
 static void fill(const struct passwd *entry, struct agent_user *out)
 {
@@ -53,6 +56,7 @@ uid_t agent_user_owning(const char *path)
 	char copy[PATH_MAX];
 	if (path == NULL || !str_copy(copy, sizeof(copy), path))
 		return 0;
+	AUTO_ROOT root = root_for(ROOT_FINDS_USER);
 	uid_t owner = nearest_owner(copy);
 	return owner == 0 && realpath(path, copy) != NULL ? nearest_owner(copy) : owner;
 }
@@ -74,48 +78,95 @@ void agent_user_with_id(uid_t uid, struct agent_user *out)
 		fill(entry, out);
 }
 
-void agent_user_guess(const char *path, const json_t *tree, struct agent_user *out)
+bool agent_user_take(const struct agent_user *user)
 {
-	uid_t uid = agent_user_owning(path);
-	if (is_caller(uid))
-		uid = agent_user_owning(json_path_text(tree, "postgresql.data_dir"));
-	if (uid == 0)
-		uid = agent_user_owning(json_path_text(tree, "raft.data_dir"));
-	if (uid != 0 || agent_user_named("postgres", out, NULL) != ERR_OK)
-		agent_user_with_id(uid != 0 ? uid : NOBODY, out);
+	if (!root_has_started_us())
+		return true;
+	if (!root_act_as(user->name, user->uid, user->gid))
+		return false;
+	acting.user = *user;
+	return true;
 }
 
-bool agent_user_decides(const char *path, const json_t *tree)
+bool agent_user_enter(void)
 {
-	return !is_caller(agent_user_owning(path)) || json_is_true(json_path(tree, "raft.managed"));
+	struct agent_user user;
+	if (!root_has_started_us())
+		return true;
+	if (agent_user_named("postgres", &user, NULL) != ERR_OK)
+		agent_user_with_id(NOBODY, &user);
+	return agent_user_take(&user);
 }
 
-/* Root needs none of its own groups. Without capabilities it can change neither them nor its IDs.
- */
-void agent_user_opens_files(const struct agent_user *user)
+bool agent_user_choose(const struct agent_user *user)
 {
-	if (geteuid() != 0)
+	acting.is_chosen = true;
+	return agent_user_take(user);
+}
+
+static void follow_id(uid_t uid)
+{
+	struct agent_user user;
+	if (uid == 0 || uid == acting.user.uid || acting.is_chosen || acting.has_written)
 		return;
-	(void)!initgroups(user->name, user->gid);
-	file_user_set((struct file_user){ user->uid, user->gid });
+	agent_user_with_id(uid, &user);
+	(void)!agent_user_take(&user);
 }
 
-bool agent_user_become(const struct agent_user *user)
+void agent_user_follow(const char *path)
 {
-	return getuid() != 0 || (seteuid(0) == 0 && initgroups(user->name, user->gid) == 0 &&
-					setgid(user->gid) == 0 && setuid(user->uid) == 0);
+	if (root_has_started_us())
+		follow_id(agent_user_owning(path));
 }
 
-bool agent_user_borrow(const struct agent_user *user)
+void agent_user_follow_data(const json_t *tree)
 {
-	return geteuid() != 0 || (initgroups(user->name, user->gid) == 0 &&
-					 setegid(user->gid) == 0 && seteuid(user->uid) == 0);
-}
-
-void agent_user_return(void)
-{
-	if (geteuid() == getuid())
+	if (!root_has_started_us() || acting.has_written)
 		return;
-	int rc = seteuid(getuid()) == 0 && setegid(getgid()) == 0 ? setgroups(0, NULL) : -1;
-	INVARIANT(rc == 0);
+	uid_t uid = agent_user_owning(json_path_text(tree, "postgresql.data_dir"));
+	follow_id(uid != 0 ? uid : agent_user_owning(json_path_text(tree, "raft.data_dir")));
+}
+
+const struct agent_user *agent_user_peek(void)
+{
+	return &acting.user;
+}
+
+void agent_user_return_to(const struct agent_user *before)
+{
+	follow_id(before->uid);
+}
+
+bool caller_may_read(const char *path)
+{
+	AUTO_ROOT root = root_for_path(ROOT_READS_INPUT, path);
+	return access(path, R_OK) == 0;
+}
+
+struct root_scope agent_user_reads(const char *config, const char *file)
+{
+	if (acting.config[0] == '\0' || !str_eq(config, acting.config))
+		return (struct root_scope){ .before = root_is_in_scope() };
+	uid_t owner = agent_user_owning(file);
+	if (!is_caller(owner))
+		follow_id(owner);
+	struct root_scope scope = root_for_path(ROOT_READS_INPUT, file);
+	acting.has_written |= !scope.granted || !is_caller(owner);
+	return scope;
+}
+
+void agent_user_expect(const char *config)
+{
+	if (root_has_started_us())
+		snprintf(acting.config, sizeof(acting.config), "%s", config != NULL ? config : "");
+}
+
+/* The state directory of pgregent init adds settings, which only its owner can read or write. */
+bool agent_user_settle(const json_t *tree)
+{
+	uid_t reader = acting.user.uid;
+	bool is_of_init = json_is_true(json_path(tree, "raft.managed"));
+	agent_user_follow_data(tree);
+	root_trust_names(!acting.has_written && !is_of_init);
+	return is_of_init && acting.user.uid != reader;
 }

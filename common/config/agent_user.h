@@ -1,6 +1,6 @@
-/* The agent's user, as commands that root runs find and become it. That user can edit the
- * configuration and the shared settings, so root must not act on what they name. Not for the
- * supervisor, which has supervisor/privs.h. */
+/* Finds the agent's user, as whom a command acts when root has started it (common/core/root.h).
+ * That user can edit the configuration and the shared settings, so root must not act on what they
+ * name. Not for the supervisor, which has supervisor/privs.h. */
 #pragma once
 #include <jansson.h>
 #include <stdbool.h>
@@ -8,6 +8,7 @@
 
 #include "common/core/err.h"
 #include "common/core/limits.h"
+#include "common/core/root.h"
 
 struct agent_user {
 	uid_t uid;
@@ -22,20 +23,28 @@ void agent_user_with_id(uid_t uid, struct agent_user *out);
 /* The user other than root who decides what `path` contains: its owner, or else the owner of the
  * nearest directory or link above it. 0 if all of them are root's. */
 uid_t agent_user_owning(const char *path);
-/* For a configuration: the owner of its file, else the owner of the data directory that it names,
- * else postgres, else nobody. path and tree may be NULL. */
-void agent_user_guess(const char *path, const json_t *tree, struct agent_user *out);
 
-/* Whether a user other than root and the caller of sudo decides what that configuration's paths
- * lead to, as the owner of its file or of the state directory of pgregent init. */
-bool agent_user_decides(const char *path, const json_t *tree);
-/* Makes it the user of common/core/file_user.h, if the process is root. */
-void agent_user_opens_files(const struct agent_user *user);
+/* The rest changes nothing in a process that root has not started. */
 
-/* Both do nothing in a process that root has not started, and return false with errno. */
-/* Takes the user's IDs for good. */
-MUST_USE bool agent_user_become(const struct agent_user *user);
-/* Accesses files as the user until agent_user_return(). The process can still become root again, so
- * it must not run or load anything that the user names. */
-MUST_USE bool agent_user_borrow(const struct agent_user *user);
-void agent_user_return(void);
+/* The first step of a command: it acts as postgres, or else as nobody, until it knows better.
+ * Returns false with errno if root cannot change its IDs. */
+bool agent_user_enter(void);
+MUST_USE bool agent_user_take(const struct agent_user *user);
+/* The same for a user that the caller has named. No file changes that choice afterwards. */
+MUST_USE bool agent_user_choose(const struct agent_user *user);
+/* Acts as the owner of that path, such as an agent's socket. A user whose configuration has been
+ * read stays, because it would otherwise get the rights of another. */
+void agent_user_follow(const char *path);
+/* The same for the data directory that a configuration names. */
+void agent_user_follow_data(const json_t *tree);
+const struct agent_user *agent_user_peek(void);
+void agent_user_return_to(const struct agent_user *before);
+
+bool caller_may_read(const char *path); /* false with errno */
+
+/* The steps of local_load_for_caller: the path that the caller has named, the rights with which
+ * `file` of the configuration `config` is read, and the result. The last returns whether another
+ * user must read it again. */
+void agent_user_expect(const char *config);
+struct root_scope agent_user_reads(const char *config, const char *file);
+bool agent_user_settle(const json_t *tree);

@@ -11,8 +11,8 @@
 
 #include "common/core/clock.h"
 #include "common/core/limits.h"
-#include "common/core/file_user.h"
 #include "common/core/log.h"
+#include "common/core/root.h"
 #include "common/core/str.h"
 #include "common/ext/http_call.h"
 
@@ -154,10 +154,7 @@ static void act(struct http *h, curl_socket_t fd, int events)
 	int running;
 	bool connecting = http_pace_connecting(h);
 	int64_t began_ms = clock_boot_ms();
-	/* libcurl opens the certificates and keys of a request here. */
-	struct file_user before = file_user_enter();
 	CURLMcode rc = curl_multi_socket_action(h->multi, fd, events, &running);
-	file_user_leave(before);
 	if (connecting)
 		http_pace_worked(h, began_ms);
 	if (rc != CURLM_OK)
@@ -394,7 +391,7 @@ static void set_file(CURL *e, CURLoption option, const char *name)
 	char path[PATH_MAX];
 	snprintf(
 		path, sizeof(path), "%s%s", strncasecmp(name, "pkcs11:", 7) == 0 ? "./" : "", name);
-	curl_easy_setopt(e, option, path);
+	curl_easy_setopt(e, option, root_readable(path));
 }
 
 static void set_tls(CURL *e, const struct http_tls *t)
@@ -402,7 +399,7 @@ static void set_tls(CURL *e, const struct http_tls *t)
 	if (t->cacert != NULL && t->cacert[0] != '\0') {
 		/* This one and no other: libcurl would go on to trust the directory of the system
 		 * too. */
-		curl_easy_setopt(e, CURLOPT_CAINFO, t->cacert);
+		curl_easy_setopt(e, CURLOPT_CAINFO, root_readable(t->cacert));
 		curl_easy_setopt(e, CURLOPT_CAPATH, NULL);
 	}
 	/* Without a directory it would keep what it has read for a day; a new file must count. */

@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "common/core/clock.h"
+#include "common/core/root.h"
 #include "common/ext/tls_library.h"
 
 struct way {
@@ -177,14 +178,15 @@ static enum err_code read_files(
 	gnutls_certificate_credentials_t c, const struct tls_files *f, struct err *err)
 {
 	int rc = f->cacert[0] != '\0' ? tls.gnutls_certificate_set_x509_trust_file(
-						c, f->cacert, GNUTLS_X509_FMT_PEM)
+						c, root_readable(f->cacert), GNUTLS_X509_FMT_PEM)
 				      : tls.gnutls_certificate_set_x509_system_trust(c);
 	if (rc < 0)
 		return refuse(err, "cacert", f->cacert, rc);
 	if (f->cert[0] == '\0')
 		return ERR_OK;
 	const char *key = f->key[0] != '\0' ? f->key : f->cert;
-	rc = tls.gnutls_certificate_set_x509_key_file2(c, f->cert, key, GNUTLS_X509_FMT_PEM,
+	rc = tls.gnutls_certificate_set_x509_key_file2(c, root_readable(f->cert),
+		root_readable(key), GNUTLS_X509_FMT_PEM,
 		f->key_password[0] != '\0' ? f->key_password : NULL, 0);
 	return rc < 0 ? refuse(err, "cert, key", f->cert, rc) : ERR_OK;
 }

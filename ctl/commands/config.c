@@ -13,6 +13,7 @@
 #include "common/config/validate/deletion.h"
 #include "common/config/validate/program.h"
 #include "common/config/validate/validate.h"
+#include "common/core/root.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
 #include "common/ext/yaml.h"
@@ -51,6 +52,7 @@ static json_t *read_mapping(const char *path)
 			fail("Standard input is larger than %d bytes", LIMIT_CONFIG_FILE);
 		v = yaml_read_source(buf_str(&in), in.len, &want, &err);
 	} else {
+		AUTO_ROOT root = root_for_path(ROOT_READS_INPUT, path);
 		v = yaml_read_file_source(path, &want, &err);
 	}
 	if (v == NULL)
@@ -125,6 +127,11 @@ static json_t *edit(const char *scope, const char *text)
 	if (!str_format(name, sizeof(name), "%s/%s-config-XXXXXX.yaml", tmp != NULL ? tmp : "/tmp",
 		    safe))
 		fail("TMPDIR is too long");
+	AUTO_ROOT root = root_for_new_file(ROOT_WRITES_OUTPUT, name);
+	if (root_has_started_us() && !root.granted)
+		fail("Root's editor must not work in %s, which the agent's user can change: set "
+		     "TMPDIR to another directory",
+			tmp != NULL ? tmp : "/tmp");
 	AUTO_FD fd = mkstemps(name, (int)strlen(".yaml"));
 	size_t len = strlen(text);
 	if (fd < 0 || write(fd, text, len) != (ssize_t)len)

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "common/core/clock.h"
+#include "common/core/root.h"
 #include "common/core/str.h"
 #include "common/core/text_input.h"
 #include "common/ext/json.h"
@@ -28,6 +29,7 @@ struct query {
 
 static char *read_sql(const char *path)
 {
+	AUTO_ROOT root = root_for_path(ROOT_READS_INPUT, path);
 	FILE *f = strcmp(path, "-") == 0 ? stdin : fopen(path, "re");
 	if (f == NULL)
 		fail_usage(
@@ -183,6 +185,7 @@ static PGconn *open_with(const struct query *q, const json_t *m, const char *opt
 		{ "user", q->user }, { "password", q->password }, { "dbname", q->database },
 		{ "fallback_application_name", "Patroni ctl" }, { "connect_timeout", "5" },
 		{ "options", options }, { 0 } };
+	AUTO_ROOT root = root_for_path(ROOT_LOGS_IN, getenv("HOME") != NULL ? getenv("HOME") : "/");
 	return sql_open(NULL, words);
 }
 

@@ -13,6 +13,7 @@
 #include "common/core/clock.h"
 #include "common/core/file.h"
 #include "common/core/iso8601.h"
+#include "common/core/root.h"
 
 #define BLOCK	  512
 #define DIRECTORY "pgregent-report"
@@ -194,6 +195,7 @@ void archive_write(struct archive *a, const char *path)
 	sigfillset(&all);
 	sigprocmask(SIG_BLOCK, &all, &before);
 	struct file_options o = { .no_replace = true, .many_writers = true };
+	AUTO_ROOT root = root_for_new_file(ROOT_WRITES_OUTPUT, path);
 	enum err_code rc = file_write(path, a->tar.data, a->tar.len, o, &err);
 	sigprocmask(SIG_SETMASK, &before, NULL);
 	if (rc != ERR_OK)

@@ -7,6 +7,7 @@
 
 #include "common/config/show.h"
 #include "common/core/clock.h"
+#include "common/core/root.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
 #include "ctl/doctor/archive.h"
@@ -40,7 +41,7 @@ static json_t *dynamic_config(const struct doctor *d, const char **out_source)
 		return config;
 	*out_source = "the dynamic configuration, as last saved in the data directory";
 	put_format(path, sizeof(path), "%s/patroni.dynamic.json", d->data_dir);
-	return doctor_read_agents_file(d, path, ARCHIVE_TEXT_BYTES / 2, &text, NULL) == 0
+	return doctor_read_tail(path, ARCHIVE_TEXT_BYTES / 2, &text, NULL) == 0
 		       ? json_read(buf_str(&text), text.len, NULL)
 		       : NULL;
 }
@@ -120,17 +121,23 @@ static const char *default_name(char out[static 64])
 	return out;
 }
 
+static bool exists(const char *path)
+{
+	struct stat st;
+	AUTO_ROOT root = root_for_new_file(ROOT_WRITES_OUTPUT, path);
+	return lstat(path, &st) == 0;
+}
+
 void cmd_report(struct ctl *c, const struct args *args)
 {
 	AUTO(doctor) d = { .c = c };
 	AUTO(archive) a = { .secrets = NULL };
-	struct stat st;
 	char name[64];
 	const char *path =
 		args_has(args, "output") ? args_value(args, "output") : default_name(name);
 	if (path[0] == '\0' || str_eq(path, "-"))
 		fail_usage("Invalid value for '--output': '%s' is not the name of a file.", path);
-	if (lstat(path, &st) == 0)
+	if (exists(path))
 		fail("%s already exists: remove it, or give another name with -o", path);
 	doctor_run(&d, c, source_scope_of(c, args));
 	archive_init(&a);

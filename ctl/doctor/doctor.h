@@ -38,10 +38,6 @@ void doctor_find_node(struct doctor *d);
 MUST_USE bool doctor_path(const struct doctor *d, const char *name, char out[static LIMIT_PATH]);
 /* Appends at most the last max_bytes of a regular file. Returns 0, or an errno. */
 int doctor_read_tail(const char *path, size_t max_bytes, struct buf *out, bool *out_cut);
-/* The same for a file that the agent or its data directory names. Root reads it as the agent's
- * user, who could otherwise have any file of root put into a report. */
-int doctor_read_agents_file(
-	const struct doctor *d, const char *path, size_t max_bytes, struct buf *out, bool *out_cut);
 void doctor_check_address(struct doctor *d);
 void doctor_check_memory(struct doctor *d);
 

@@ -5,7 +5,9 @@
 #include <string.h>
 #include <sys/stat.h>
 
+#include "common/config/agent_user.h"
 #include "common/config/show.h"
+#include "common/core/root.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
 #include "common/model/stores.h"
@@ -59,6 +61,12 @@ static void check_data_directory(struct doctor *d)
 			"the data directory %s has mode %04o", d->data_dir, mode_of(&st));
 }
 
+static bool stat_configuration(const char *path, struct stat *out)
+{
+	AUTO_ROOT root = agent_user_reads(path, path);
+	return stat(path, out) == 0;
+}
+
 /* Each file is judged by its own content, because the passwords may come from the environment. */
 static void check_configuration(struct doctor *d)
 {
@@ -72,7 +80,7 @@ static void check_configuration(struct doctor *d)
 		!(d->c->store ? str_copy(path, sizeof(path), d->config_file)
 			      : doctor_path(d, d->config_file, path)))
 		return;
-	if (stat(path, &st) < 0) {
+	if (!stat_configuration(path, &st)) {
 		could_not_read(d, check, path);
 		return;
 	}
@@ -84,6 +92,7 @@ static void check_configuration(struct doctor *d)
 		const char *name = member_str(json_array_get(files, i), "name");
 		const json_t *tree = json_object_get(json_array_get(files, i), "tree");
 		json_auto_t *masked = show_without_secrets(tree);
+		AUTO_ROOT root = agent_user_reads(path, name);
 		if (stat(name, &st) < 0) {
 			could_not_read(d, check, name);
 			continue;
@@ -137,6 +146,8 @@ static void check_section(struct doctor *d, const char *section)
 		if (str_eq(name, "system") || !doctor_path(d, name, path))
 			continue;
 		put_format(setting, sizeof(setting), "%s.%s", section, settings[i].key);
+		/* The agent has supplied the directory of a relative name. */
+		AUTO_ROOT root = name[0] == '/' ? root_for_named(path) : (struct root_scope){ 0 };
 		check_tls_file(d, setting, path, settings[i].kind);
 		/* Without a key file, the key is in the certificate's file. */
 		if (settings[i].kind == FILE_CERTIFICATE && !has_key &&

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "common/core/child.h"
+#include "common/core/root.h"
 #include "common/ext/json.h"
 #include "ctl/doctor/archive.h"
 #include "ctl/doctor/doctor.h"
@@ -28,11 +29,11 @@ static void add_log(
 	archive_add_text(a, name, buf_str(&what), text + (cut && *text == '\n'));
 }
 
-static bool add_file(struct archive *a, const struct doctor *d, const char *name, const char *path)
+static bool add_file(struct archive *a, const char *name, const char *path)
 {
 	AUTO(buf) log = BUF_INIT(TAIL_BYTES + 1);
 	bool cut = false;
-	int error = doctor_read_agents_file(d, path, TAIL_BYTES, &log, &cut);
+	int error = doctor_read_tail(path, TAIL_BYTES, &log, &cut);
 	if (error != 0)
 		archive_omit(a, name, "could not read %s: %s", path, strerror(error));
 	else
@@ -49,7 +50,7 @@ static bool add_agent_log(struct archive *a, const struct doctor *d)
 		return false;
 	}
 	put_format(path, sizeof(path), "%s/patroni.log", dir);
-	return add_file(a, d, "agent.log", path);
+	return add_file(a, "agent.log", path);
 }
 
 /* The file current_logfiles has lines such as "stderr log/postgresql-Mon.log", and outlasts the
@@ -59,7 +60,7 @@ static bool add_postgres_log(struct archive *a, const struct doctor *d)
 	AUTO(buf) list = BUF_INIT(4 * LIMIT_PATH + 1);
 	char path[5 * LIMIT_PATH + 2];
 	put_format(path, sizeof(path), "%s/current_logfiles", d->data_dir);
-	int error = doctor_read_agents_file(d, path, 4 * LIMIT_PATH, &list, NULL);
+	int error = doctor_read_tail(path, 4 * LIMIT_PATH, &list, NULL);
 	const char *name = strchr(buf_str(&list), ' ');
 	if (error != 0 && error != ENOENT) {
 		archive_omit(a, "postgresql.log", "could not read %s: %s", path, strerror(error));
@@ -73,7 +74,7 @@ static bool add_postgres_log(struct archive *a, const struct doctor *d)
 	}
 	put_format(path, sizeof(path), "%s%s%.*s", name[0] == '/' ? "" : d->data_dir,
 		name[0] == '/' ? "" : "/", (int)strcspn(name, "\n"), name);
-	return add_file(a, d, "postgresql.log", path);
+	return add_file(a, "postgresql.log", path);
 }
 
 static void add_journal(struct archive *a)
@@ -86,6 +87,7 @@ static void add_journal(struct archive *a)
 	AUTO(buf) log = BUF_INIT(JOURNAL_BYTES);
 	AUTO_FD nowhere = open("/dev/null", O_WRONLY | O_CLOEXEC);
 	struct child c = { .argv = argv, .errors = nowhere > 0 ? nowhere : 0 };
+	AUTO_ROOT root = root_for(ROOT_READS_JOURNAL);
 	enum err_code rc = child_run(&c, JOURNAL_MS, &log, &err);
 	bool cut = log.len > TAIL_BYTES;
 	if (cut)

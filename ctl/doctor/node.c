@@ -7,9 +7,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "common/config/agent_user.h"
 #include "common/config/params.h"
-#include "common/core/file_user.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
 #include "common/status/catalogue.h"
@@ -36,9 +34,7 @@ int doctor_read_tail(const char *path, size_t max_bytes, struct buf *out, bool *
 {
 	struct stat st;
 	char chunk[8192];
-	struct file_user before = file_user_enter();
 	AUTO_FD fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK | O_NOCTTY);
-	file_user_leave(before);
 	if (fd < 0 || fstat(fd, &st) < 0)
 		return errno;
 	if (!S_ISREG(st.st_mode))
@@ -58,19 +54,6 @@ int doctor_read_tail(const char *path, size_t max_bytes, struct buf *out, bool *
 		left -= (size_t)n;
 	}
 	return out->failed ? ENOMEM : 0;
-}
-
-int doctor_read_agents_file(
-	const struct doctor *d, const char *path, size_t max_bytes, struct buf *out, bool *out_cut)
-{
-	struct agent_user user;
-	if (geteuid() != 0)
-		return doctor_read_tail(path, max_bytes, out, out_cut);
-	agent_user_guess(d->c->store ? d->c->local.path : d->c->socket, d->tree, &user);
-	int error =
-		agent_user_borrow(&user) ? doctor_read_tail(path, max_bytes, out, out_cut) : errno;
-	agent_user_return();
-	return error;
 }
 
 /* A member's file can be used on any machine. It describes this one if its data directory is here.

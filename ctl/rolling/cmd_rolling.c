@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "common/core/clock.h"
+#include "common/core/root.h"
 #include "common/core/str.h"
 #include "common/status/server_version.h"
 #include "ctl/choice.h"
@@ -65,7 +66,7 @@ static void take_options(struct rolling_run *r, const struct args *a)
 /* The last number tells apart two containers with the same host name and pid. */
 static void name_owner(struct rolling_run *r)
 {
-	const struct passwd *user = getpwuid(geteuid());
+	const struct passwd *user = getpwuid(root_caller_uid());
 	char host[256] = "";
 	(void)gethostname(host, sizeof(host) - 1);
 	put_format(r->owner, sizeof(r->owner), "%.32s@%.48s (pid %d, run %06d)",

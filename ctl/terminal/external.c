@@ -12,11 +12,13 @@
 #include "common/core/child.h"
 #include "common/core/file.h"
 #include "common/core/limits.h"
+#include "common/core/root.h"
 #include "common/core/str.h"
 #include "ctl/ctl.h"
 
 static bool find_first(const char *const names[3], char *out, size_t len)
 {
+	AUTO_ROOT root = root_for(ROOT_RUNS_EDITOR);
 	for (size_t i = 0; i < 3; i++) {
 		if (names[i] != NULL && names[i][0] != '\0' &&
 			program_find(NULL, names[i], out, len))
@@ -38,6 +40,7 @@ static void start(struct child *c)
 	struct err err = ERR_INIT;
 	(void)signal(SIGINT, SIG_IGN);
 	c->prepare = heed_interrupts;
+	AUTO_ROOT root = root_for(ROOT_RUNS_EDITOR);
 	if (child_start(c, &err) != ERR_OK)
 		fail("%s", err.text);
 }

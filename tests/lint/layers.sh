@@ -172,6 +172,8 @@ only_in worker/programs/etcd/x509.h 'openssl"' 'container/container_tls\.c'
 only_in common/core/file.h 'mko?stemp\(|O_EXCL' 'core/file\.c|files/(fs|ops)\.c|pg_upgrade/unpack\.c|step/data_dir\.c'
 tests/lint/portability.sh
 bad=$((bad + $?))
+tests/lint/root_needs.py
+bad=$((bad + $?))
 tests/lint/private_servers.py
 bad=$((bad + $?))
 tests/lint/ha_memory_owners.py

@@ -237,10 +237,8 @@ static enum err_code print_all(const struct explanation *x, bool json, struct er
 
 static enum err_code explain(struct explanation *x, const struct options *o, struct err *err)
 {
-	char user[LIMIT_NAME];
-	enum err_code rc = local_load(&x->local, o->config, err);
-	if (rc != ERR_OK || (x->files = local_files(&x->local, err)) == NULL ||
-		oneshot_leave_root(o, x->local.tree, user, err) != ERR_OK)
+	enum err_code rc = oneshot_load(o, &x->local, &x->files, err);
+	if (rc != ERR_OK)
 		return err->code;
 	if (json_object_size(x->local.tree) == 0)
 		return config_refused(&x->local, err);

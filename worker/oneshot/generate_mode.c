@@ -12,6 +12,7 @@
 #include "common/config/load/local.h"
 #include "common/config/validate/program.h"
 #include "common/core/limits.h"
+#include "common/core/root.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
 #include "worker/oneshot/oneshot.h"
@@ -50,6 +51,7 @@ static enum err_code make_dirs(const char *path, struct err *err)
 		if (*p != '/')
 			continue;
 		*p = '\0';
+		AUTO_ROOT root = root_for_new_file(ROOT_WRITES_OUTPUT, dir);
 		if (mkdir(dir, 0777) < 0 && errno != EEXIST)
 			return err_set(err, ERR_SYS, errno, "%s", dir);
 		*p = '/';
@@ -57,12 +59,22 @@ static enum err_code make_dirs(const char *path, struct err *err)
 	return ERR_OK;
 }
 
+static FILE *open_output(const char *path)
+{
+	AUTO_ROOT as_new = root_for_new_file(ROOT_WRITES_OUTPUT, path);
+	FILE *f = fopen(path, "wxe");
+	if (f != NULL || errno != EEXIST)
+		return f;
+	AUTO_ROOT as_old = root_for_path(ROOT_WRITES_OUTPUT, path);
+	return fopen(path, "we");
+}
+
 static enum err_code write_text(const char *path, const struct buf *text, struct err *err)
 {
 	bool to_file = path != NULL && path[0] != '\0';
 	if (to_file && make_dirs(path, err) != ERR_OK)
 		return err->code;
-	FILE *f = to_file ? fopen(path, "we") : stdout;
+	FILE *f = to_file ? open_output(path) : stdout;
 	if (f == NULL)
 		return err_set(err, ERR_SYS, errno, "%s", path);
 	bool ok = fwrite(text->data, 1, text->len, f) == text->len && fflush(f) == 0;
@@ -119,6 +131,6 @@ int oneshot_generate(const struct options *o)
 	struct err err = ERR_INIT;
 	if (generate(o, &err) == ERR_OK)
 		return 0;
-	fprintf(stderr, "%s\n", err.text);
+	fprintf(stderr, "%s%s\n", err.text, root_hint());
 	return 1;
 }

@@ -10,6 +10,7 @@
 #include <termios.h>
 #include <unistd.h>
 
+#include "common/config/agent_user.h"
 #include "common/config/load/generate.h"
 #include "common/core/limits.h"
 #include "common/core/str.h"
@@ -58,7 +59,7 @@ static const char *os_user(void)
 		if (v != NULL && v[0] != '\0')
 			return v;
 	}
-	const struct passwd *pw = getpwuid(getuid());
+	const struct passwd *pw = getpwuid(root_caller_uid());
 	return pw != NULL ? pw->pw_name : "postgres";
 }
 
@@ -285,11 +286,19 @@ static enum err_code enrich(
 		json_pack("{s:O,s:{s:s,s:s}}", "superuser", su, "replication", "username",
 			GENERATE_UNKNOWN, "password", GENERATE_UNKNOWN));
 	enum err_code rc = take_settings(config, conn, dsn, err);
+	agent_user_follow_data(config);
 	if (rc == ERR_OK)
 		rc = take_file(config, "pg_hba", "hba_file", version, err);
 	if (rc == ERR_OK)
 		rc = take_file(config, "pg_ident", "ident_file", version, err);
 	return rc == ERR_OK ? take_bin_dir(config, err) : rc;
+}
+
+static PGconn *log_in(const char *dsn_text, const char *password)
+{
+	const struct sql_word login[] = { { "password", password }, { 0 } };
+	AUTO_ROOT root = root_for_path(ROOT_LOGS_IN, getenv("HOME") != NULL ? getenv("HOME") : "/");
+	return sql_open(dsn_text, login);
 }
 
 enum err_code generate_from_server(json_t *config, const char *dsn_text, struct err *err)
@@ -305,9 +314,7 @@ enum err_code generate_from_server(json_t *config, const char *dsn_text, struct 
 	}
 	enum err_code rc = superuser(&su, dsn, err);
 	if (rc == ERR_OK) {
-		const struct sql_word login[] = { { "password", json_path_str(su, "password") },
-			{ 0 } };
-		PGconn *conn = sql_open(dsn_text, login);
+		PGconn *conn = log_in(dsn_text, json_path_str(su, "password"));
 		rc = enrich(config, conn, su, dsn, err);
 		PQfinish(conn);
 	}

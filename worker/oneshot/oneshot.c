@@ -275,32 +275,32 @@ static bool is_good(struct local_config *c, const struct options *o)
 	return count == 0 && rc == ERR_OK;
 }
 
-enum err_code oneshot_leave_root(const struct options *o, const json_t *tree,
-	char out_user[static LIMIT_NAME], struct err *err)
+enum err_code oneshot_load(
+	const struct options *o, struct local_config *c, json_t **out_files, struct err *err)
 {
 	struct agent_user user;
-	out_user[0] = '\0';
-	if (getuid() != 0)
-		return ERR_OK;
-	if (o->user == NULL)
-		agent_user_guess(o->config, tree, &user);
-	else if (agent_user_named(o->user, &user, err) != ERR_OK)
+	if (o->user != NULL && root_has_started_us()) {
+		if (agent_user_named(o->user, &user, err) != ERR_OK)
+			return err->code;
+		if (!agent_user_choose(&user))
+			return err_set(err, ERR_SYS, errno, "could not switch to user %s", o->user);
+	}
+	if (local_load_for_caller(c, o->config, err) != ERR_OK ||
+		(out_files != NULL && (*out_files = local_files(c, err)) == NULL))
 		return err->code;
-	if (!agent_user_become(&user))
-		return err_set(err, ERR_SYS, errno, "could not switch to user %s", user.name);
-	memcpy(out_user, user.name, sizeof(user.name));
-	return ERR_OK;
+	return root_give_up()
+		       ? ERR_OK
+		       : err_set(err, ERR_SYS, errno, "could not switch to the agent's user");
 }
 
 int oneshot_validate(const struct options *o)
 {
 	struct err err = ERR_INIT;
-	struct local_config c;
-	char user[LIMIT_NAME];
+	struct local_config c = { .path = NULL };
+	const char *user = agent_user_peek()->name;
 	int status = 1;
-	if (local_load(&c, o->config, &err) != ERR_OK ||
-		oneshot_leave_root(o, c.tree, user, &err) != ERR_OK) {
-		fprintf(stderr, "%s\n", err.text);
+	if (oneshot_load(o, &c, NULL, &err) != ERR_OK) {
+		fprintf(stderr, "%s%s\n", err.text, root_hint());
 	} else if (is_good(&c, o)) {
 		warn(&c);
 		status = o->print ? print_tree(c.tree) : 0;

@@ -8,10 +8,11 @@
 #include "common/core/limits.h"
 #include "worker/oneshot/options.h"
 
-/* Root becomes the agent's user for good, because the checks run and open what the configuration
- * names. out_user: that user's name, or "" if the caller is not root. */
-MUST_USE enum err_code oneshot_leave_root(const struct options *o, const json_t *tree,
-	char out_user[static LIMIT_NAME], struct err *err);
+/* Reads the configuration. Root then becomes the agent's user for good, because the checks run and
+ * open what it names. out_files: NULL, or the result of local_files. */
+struct local_config;
+MUST_USE enum err_code oneshot_load(
+	const struct options *o, struct local_config *c, json_t **out_files, struct err *err);
 int oneshot_launch(const char *path);
 int oneshot_validate(const struct options *o);
 int oneshot_explain(const struct options *o);  /* explain_config.c */

@@ -9,6 +9,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "common/config/agent_user.h"
 #include "common/config/sections/citus.h"
 #include "common/config/container/container.h"
 #include "common/config/load/env.h"
@@ -52,6 +53,13 @@ static void collect(struct local_config *c, const char *name, json_t *doc, json_
 							doc, "lines", json_copy(lines)));
 }
 
+static json_t *read_file(
+	const char *config, const char *path, const struct yaml_source *want, struct err *err)
+{
+	AUTO_ROOT root = agent_user_reads(config, path);
+	return yaml_read_file_source(path, want, err);
+}
+
 /* file: its name when it is one of several, else NULL. */
 static enum err_code add_file(
 	struct local_config *c, json_t *tree, const char *path, const char *file, struct err *err)
@@ -62,7 +70,7 @@ static enum err_code add_file(
 		.is_secret = show_is_secret,
 		.lines = lines,
 		.notes = &notes };
-	json_auto_t *doc = yaml_read_file_source(path, &want, err);
+	json_auto_t *doc = read_file(c->path, path, &want, err);
 	if (doc == NULL)
 		return err->code;
 	if (!json_is_object(doc))
@@ -91,18 +99,30 @@ static int byte_order(const struct dirent **a, const struct dirent **b)
 	return strcmp((*a)->d_name, (*b)->d_name);
 }
 
+static bool stat_path(const char *path, struct stat *out)
+{
+	AUTO_ROOT root = agent_user_reads(path, path);
+	return stat(path, out) == 0;
+}
+
+static int list_files(const char *path, struct dirent ***out)
+{
+	AUTO_ROOT root = agent_user_reads(path, path);
+	return scandir(path, out, yaml_files, byte_order);
+}
+
 static enum err_code read_path(struct local_config *c, json_t *tree, struct err *err)
 {
 	const char *path = c->path;
 	struct stat st;
-	if (stat(path, &st) < 0)
+	if (!stat_path(path, &st))
 		return err_set(err, ERR_SYS, errno, "%s", path);
 	if (S_ISREG(st.st_mode))
 		return add_file(c, tree, path, NULL, err);
 	if (!S_ISDIR(st.st_mode))
 		return err_set(err, ERR_INVAL, 0, "invalid config path %s", path);
 	struct dirent **list = NULL;
-	int n = scandir(path, &list, yaml_files, byte_order);
+	int n = list_files(path, &list);
 	enum err_code rc = n < 0 ? err_set(err, ERR_SYS, errno, "%s", path) : ERR_OK;
 	for (int i = 0; i < n; i++) {
 		char file[LIMIT_PATH];
@@ -252,7 +272,8 @@ enum err_code local_load(struct local_config *c, const char *path, struct err *e
 	extern char **environ;
 	memset(c, 0, sizeof(*c));
 	c->notes = (struct buf)BUF_INIT(NOTES_MAX);
-	bool exists = path != NULL && path[0] != '\0' && access(path, F_OK) == 0;
+	struct stat st;
+	bool exists = path != NULL && path[0] != '\0' && stat_path(path, &st);
 	if (path != NULL && path[0] != '\0' && !exists)
 		log_warning("configuration %s does not exist: using only the environment", path);
 	c->path = strdup(exists ? path : "");
@@ -267,6 +288,16 @@ enum err_code local_load(struct local_config *c, const char *path, struct err *e
 	if (rc == ERR_OK && json_memory_failures() != failures)
 		rc = err_set(err, ERR_NOMEM, 0, "could not read the environment: out of memory");
 	return rc != ERR_OK ? rc : build(c, variable ? whole : NULL, err);
+}
+
+enum err_code local_load_for_caller(struct local_config *c, const char *path, struct err *err)
+{
+	agent_user_expect(path);
+	enum err_code rc = local_load(c, path, err);
+	if (rc != ERR_OK || !agent_user_settle(c->tree))
+		return rc;
+	local_done(c);
+	return local_load(c, path, err);
 }
 
 enum err_code local_reload(struct local_config *c, bool *out_changed, struct err *err)

@@ -27,6 +27,10 @@ struct local_config {
 /* Reads path (NULL, or one that does not exist: environment alone, with a warning for the latter),
  * lays the environment over it. ERR_PARSE names file and line. */
 MUST_USE enum err_code local_load(struct local_config *c, const char *path, struct err *err);
+/* The same for a command, whose caller has named the path. Root may be the only one who can read
+ * it. The command then acts as the owner of that file, or else of its data directory. */
+MUST_USE enum err_code local_load_for_caller(
+	struct local_config *c, const char *path, struct err *err);
 /* Makes the tree fit for use, now and after each reload: see validate_fit. Its lines are added to
  * notes. */
 void local_fit(struct local_config *c, const struct validate_pg *pg);

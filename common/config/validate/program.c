@@ -55,21 +55,12 @@ bool program_find_etcd(char *out, size_t len)
 	return false;
 }
 
-/* The agent's user can name the program, so it gets neither root's IDs nor root's terminal. A
- * caller that has borrowed a user's IDs runs it as that user. */
+/* The agent's user can name the program, so it gets neither root's IDs nor root's terminal. */
 static bool prepare_child(const void *unused)
 {
-	struct agent_user user;
 	(void)unused;
-	if (setenv("LC_ALL", "C", 1) < 0)
-		return false;
-	if (getuid() != 0)
-		return setsid() >= 0;
-	if (geteuid() != 0)
-		agent_user_with_id(geteuid(), &user);
-	else
-		agent_user_guess(NULL, NULL, &user);
-	return setsid() >= 0 && agent_user_become(&user);
+	return setenv("LC_ALL", "C", 1) == 0 && setsid() >= 0 &&
+	       (getuid() != 0 || agent_user_enter()) && root_give_up();
 }
 
 enum err_code program_run(

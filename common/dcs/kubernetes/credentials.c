@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "common/core/log.h"
+#include "common/core/root.h"
 #include "common/core/str.h"
 #include "common/core/text_input.h"
 #include "common/ext/b64.h"
@@ -27,7 +28,7 @@ static bool read_token(struct kube_access *a)
 {
 	char text[KUBE_TOKEN_MAX];
 	struct err err = ERR_INIT;
-	FILE *file = fopen(a->token_file, "re");
+	FILE *file = fopen(root_readable(a->token_file), "re");
 	if (file == NULL)
 		return false;
 	enum err_code rc = text_input_value(file, text, sizeof(text), &err);
@@ -51,7 +52,7 @@ void kube_access_token(struct kube_access *a, bool refused, int64_t now_ms)
 static bool has_content(const char *path)
 {
 	char c;
-	int fd = open(path, O_RDONLY | O_CLOEXEC);
+	int fd = open(root_readable(path), O_RDONLY | O_CLOEXEC);
 	bool ok = fd >= 0 && read(fd, &c, 1) == 1;
 	if (fd >= 0)
 		close(fd);
@@ -160,14 +161,15 @@ static enum err_code outside(struct kube_access *a, const json_t *section, struc
 	bool fits = env("KUBECONFIG")[0] != '\0'
 			    ? str_copy(path, sizeof(path), env("KUBECONFIG"))
 			    : str_format(path, sizeof(path), "%s/.kube/config", env("HOME"));
-	if (!fits || access(path, F_OK) != 0)
+	if (!fits || access(root_readable(path), F_OK) != 0)
 		return err_set(err, ERR_NOTFOUND, 0,
 			"kubernetes: this is not a pod with a service account "
 			"(KUBERNETES_SERVICE_HOST, KUBERNETES_SERVICE_PORT, " ACCOUNT
 			"token and ca.crt), and there is no "
 			"kubeconfig (KUBECONFIG, or %s)",
 			fits ? path : "~/.kube/config");
-	json_auto_t *file = yaml_read_file(path, err);
+	json_auto_t *file = yaml_read_file(root_readable(path), err);
+	root_note_naming_file(path);
 	if (file == NULL)
 		return err_wrap(err, "%s", path);
 	const json_t *c = named(file, "context", context);

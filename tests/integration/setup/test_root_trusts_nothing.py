@@ -161,3 +161,66 @@ def test_root_uses_no_key_and_shows_no_certificate_that_only_root_may_read(node)
         # pgregent-store soon replaces a key that it cannot read, and then the command may succeed.
         assert not (works(*command) and os.path.islink(node.disk + path)), name
         node.as_postgres("mv", path + ".kept", path)
+
+
+def write_own(m, path, text):
+    m.write(path, text)
+    os.chmod(m.disk + path, 0o600)
+
+
+def test_root_keeps_its_own_configuration_keys_and_login(node):
+    """As with Patroni: a file of root names the DCS and keys that only root can read, and libpq finds root's ~/.pgpass."""
+    node.ok("pgregent", "init", "--no-start")
+    start(node)
+    node.sql("CREATE ROLE root LOGIN PASSWORD 'p'")
+    own, etcd = "/var/lib/of-root", f"{STATE}/{node.address}_2222.etcd"
+    node.ok("sh", "-ec", f"umask 077; mkdir -p {own}/.config/patroni; cd {own}; cp {etcd}/client.* {etcd}/ca.crt {STATE}/rest* .")
+    node.ok("ln", "-s", own, "/etc/own")
+    text = json.dumps({"scope": "main", "ctl": {"cacert": own + "/rest-ca.crt", "certfile": own + "/rest.crt", "keyfile": "/etc/own/rest.key"},
+                       "etcd3": {"host": node.address + ":2322", "protocol": "https", "cacert": own + "/ca.crt", "cert": own + "/client.crt",
+                                 "key": own + "/client.key"}})
+    write_own(node, own + "/.config/patroni/patronictl.yaml", text)
+    write_own(node, own + "/.pgpass", "*:*:*:root:p\n")
+    home = {"HOME": own}
+    assert "node1" in node.ok("pgregentctl", "reload", "main", "--force", env=home)
+    assert node.ok("pgregentctl", "query", "-d", "postgres", "-c", "SELECT current_user", env=home).split() == ["current_user", "root"]
+    assert "42" in node.ok("bash", "-c", "pgregentctl query -f <(echo SELECT 42); echo SELECT 1 | pgregentctl query -f /dev/stdin")
+
+    # Root in a container may lack the capabilities to change its IDs, or to pass over a file's mode.
+    assert "node1" in node.ok("setpriv", "--bounding-set=-setuid,-setgid", "pgregentctl", "list", env=home)
+    assert "node1" in node.ok("setpriv", "--bounding-set=-dac_override,-dac_read_search", "pgregentctl", "list")
+
+    # The same text gets no key of root if postgres could have written it, also as one file of a directory.
+    node.ok("mkdir", "/etc/conf.d")
+    write_own(node, "/etc/conf.d/a.yml", text)
+    assert "node1" in node.ok("pgregentctl", "-c", "/etc/conf.d", "list")
+    for change in "chmod 666 /etc/conf.d/a.yml", "chmod 644 /etc/conf.d/a.yml; chown postgres /etc/conf.d/a.yml":
+        node.ok("sh", "-ec", change)
+        for path in "/etc/conf.d", "/etc/conf.d/a.yml":
+            assert node.run("pgregentctl", "-c", path, "list", env={"PATRONI_RETRY_TIMEOUT": "1"}).returncode == 1, (change, path)
+
+    # A link of postgres leads neither an input nor an output to a place of root.
+    node.as_postgres("sh", "-ec", f"cd {HOME}; ln -s /etc/only-root input; ln -s {own} output")
+    node.ok("ln", "-s", HOME + "/input", "/etc/link-of-root")
+    for words in (["pgregentctl", "query", "-f", HOME + "/input"], ["pgregentctl", "query", "-f", "/etc/link-of-root"],
+                  ["pgregentctl", "edit-config", "--force", "--apply", HOME + "/input"], ["pgregentctl", "-c", HOME + "/input", "list"],
+                  ["pgregent", "set", "--certificate", HOME + "/input"], ["pgregentctl", "report", "-o", HOME + "/output/new"],
+                  ["pgregent", "authority", HOME + "/output/new"], ["pgregent", "--generate-sample-config", HOME + "/input"]):
+        done = node.run(*words)
+        assert done.returncode != 0 and "because that user can change " + HOME in done.stderr and "secret" not in done.stdout + done.stderr, done
+    assert node.read("/etc/only-root") == "secret of root\n" and not os.path.exists(f"{node.disk}{own}/new")
+
+
+def test_root_finds_an_agent_of_another_user(node):
+    node.write("/etc/passwd", node.read("/etc/passwd") + "other:x:4242:4242::/var/lib/other:/bin/sh\n")
+    node.ok("pgregent", "init", "--no-start", "--user", "other", "--data-dir", "/var/lib/other/data", "--socket-dir", "/var/lib/other/run",
+            "--hostname", "db.example.org")
+    edit(node, r"ttl: 8\b", "ttl: 60")
+    node.start("pgregent", "--user", "other", CONFIG)
+    wait_until(lambda: node.members().get(node.name) == ("Leader", "running"), 120, node.logged, every=0.5)
+    node.ok("install", "-m", "600", CONFIG, "/etc/copy-of-root.yml")
+    assert node.ok("pgregentctl", "psql", "--", "-Atc", "\\! id -un") == "other\n"
+    for path in CONFIG, "/etc/copy-of-root.yml":
+        assert "db.example.org" in node.ok("pgregentctl", "-c", path, "connect") and "node1" in node.ok("pgregent", "nodes", "--config", path)
+        assert "db.example.org" in node.ok("pgregent", "--explain-config", path)
+    assert "already" in node.ok("pgregent", "init", "--no-start")

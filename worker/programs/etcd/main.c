@@ -54,7 +54,7 @@ static enum err_code leave_root(const char *name, struct err *err)
 			"the embedded etcd does not run as root, and there is no user %s: name one "
 			"with --user",
 			name);
-	if (!agent_user_become(&user))
+	if (!agent_user_choose(&user) || !root_give_up())
 		return err_set(err, ERR_SYS, errno, "could not switch to user %s", name);
 	return ERR_OK;
 }

@@ -82,9 +82,7 @@ static enum err_code query(const struct setup *s, const char *sql, json_t **out,
 		{ "port", port }, { "user", s->user }, { "dbname", "postgres" },
 		{ "client_encoding", "UTF8" },
 		{ "options", SESSION_OPTIONS " -c statement_timeout=30s" }, { 0 } };
-	become_user(s);
 	PGconn *conn = sql_open(NULL, words);
-	become_caller();
 	bool by_password = PQconnectionUsedPassword(conn);
 	PGresult *result = by_password ? NULL : sql_run(conn, sql, SQL_SHORT_MS);
 	const char *why = by_password ? "pg_hba.conf asks for a password" : sql_error(conn);
@@ -109,13 +107,9 @@ static const char *setting(const struct setup *s, const char *name)
 	return value != NULL ? value : "";
 }
 
-static enum err_code read_file(
-	const struct setup *s, const char *path, struct buf *out, struct err *err)
+static enum err_code read_file(const char *path, struct buf *out, struct err *err)
 {
-	become_user(s);
-	enum err_code rc = private_read("", path + (path[0] == '/'), out, err);
-	become_caller();
-	return rc;
+	return private_read("", path + (path[0] == '/'), out, err);
 }
 
 /* The rules of pg_hba.conf or pg_ident.conf go into the dynamic configuration. */
@@ -124,7 +118,7 @@ static enum err_code take_rules(struct setup *s, const char *file, const char *k
 	AUTO(buf) text = BUF_INIT(PRIVATE_FILE_MAX);
 	json_t *lines = json_array();
 	json_object_set_new(s->adopted, key, lines);
-	enum err_code rc = read_file(s, setting(s, file), &text, err);
+	enum err_code rc = read_file(setting(s, file), &text, err);
 	if (rc != ERR_OK)
 		return rc == ERR_NOTFOUND ? ERR_OK : rc;
 	for (const char *p = buf_str(&text); *p != '\0'; p += strcspn(p, "\n")) {
@@ -197,7 +191,7 @@ static enum err_code check_debian(const struct setup *s, struct err *err)
 	snprintf(path, sizeof(path), "%.*s/start.conf", slash != NULL ? (int)(slash - conf) : 0,
 		conf);
 	buf_adds(&text, "\n");
-	if (read_file(s, path, &text, NULL) == ERR_OK && strstr(buf_str(&text), "\nauto") != NULL)
+	if (read_file(path, &text, NULL) == ERR_OK && strstr(buf_str(&text), "\nauto") != NULL)
 		return err_set(err, ERR_STATE, 0,
 			"Debian starts this server at boot, which only the agent may do from now "
 			"on: "
@@ -233,9 +227,7 @@ static enum err_code check_server(struct setup *s, struct err *err)
 			"%s is set in postgresql.auto.conf, which would override the cluster's TLS "
 			"settings: run ALTER SYSTEM RESET %s, without a reload",
 			rival, rival);
-	become_user(s);
 	bool has_conf = private_read(s->data_dir, "postgresql.conf", &conf, NULL) == ERR_OK;
-	become_caller();
 	if (!in_data_dir(s, "config_file", "postgresql.conf") && has_conf &&
 		!str_eq(buf_str(&conf), EMPTY_CONF))
 		return err_set(err, ERR_STATE, 0,
@@ -302,7 +294,6 @@ enum err_code adopt_prepare(struct setup *s, struct err *err)
 	bool restart = json_is_true(json_object_get(s->adopted, "restart"));
 	if (query(s, roles_sql, NULL, err) != ERR_OK)
 		return err->code;
-	become_user(s);
 	enum err_code rc = keep_copy(s, "hba_file", "pg_hba.conf.adopted", err);
 	if (rc == ERR_OK)
 		rc = keep_copy(s, "ident_file", "pg_ident.conf.adopted", err);
@@ -313,7 +304,6 @@ enum err_code adopt_prepare(struct setup *s, struct err *err)
 	if (rc == ERR_OK)
 		rc = private_write(s->state_dir, restart ? RESTART_FILE : MANAGED_ADOPTING_FILE, "",
 			NULL, err);
-	become_caller();
 	if (rc != ERR_OK)
 		return rc;
 	snprintf(s->reached_at, sizeof(s->reached_at), "%s", s->socket_dir);
@@ -343,17 +333,15 @@ enum err_code adopt_finish(const struct setup *s, struct err *err)
 	snprintf(pg_ctl, sizeof(pg_ctl), "%s/pg_ctl", bin_dir);
 	char *status[] = { pg_ctl, "status", "-D", data_dir, NULL };
 	char *stop[] = { pg_ctl, "stop", "-m", "fast", "-t", "3600", "-D", data_dir, NULL };
-	if (node_store_pid(s) == 0 && run_as_user(s, status, NULL) == 0) {
+	if (node_store_pid(s) == 0 && run_as_user(status, NULL) == 0) {
 		printf(s->o.no_start
 				? "Stopping PostgreSQL. It stays down until you start the agent.\n"
 				: "Stopping PostgreSQL; the agent starts it again.\n");
-		if (run_as_user(s, stop, NULL) != 0)
+		if (run_as_user(stop, NULL) != 0)
 			return err_set(err, ERR_STATE, 0,
 				"could not stop the server in %s: stop it, and repeat this command",
 				data_dir);
 	}
-	become_user(s);
 	private_remove(s->state_dir, RESTART_FILE);
-	become_caller();
 	return ERR_OK;
 }

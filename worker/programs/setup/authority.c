@@ -40,7 +40,7 @@ static json_t *read_authority(const char *path, struct err *err)
 {
 	AUTO(buf) bytes = BUF_INIT(PRIVATE_FILE_MAX);
 	AUTO(buf) text = BUF_INIT(PRIVATE_FILE_MAX);
-	if (private_read(path[0] == '/' ? "" : ".", path + (path[0] == '/'), &bytes, err) != ERR_OK)
+	if (callers_file_read(path, &bytes, err) != ERR_OK)
 		return NULL;
 	if (text_input_decode(buf_str(&bytes), bytes.len, &text, err) != ERR_OK) {
 		err_wrap(err, "--authority %s", path);
@@ -115,6 +115,7 @@ enum err_code command_authority(struct setup *s, struct err *err)
 	struct file_options o = { .no_replace = true, .many_writers = true };
 	if (pem.failed)
 		return err_set(err, ERR_NOMEM, 0, "could not write %s: out of memory", path);
+	AUTO_ROOT root = root_for_new_file(ROOT_WRITES_OUTPUT, path);
 	if (file_write(path, pem.data, pem.len, o, err) != ERR_OK)
 		return err->code;
 	printf("Wrote postgres-ca.crt and its private key to %s. Keep that file secret, and away "

@@ -23,6 +23,7 @@
 static json_t *read_section(const char *option, const char *where, struct err *err)
 {
 	struct stat st;
+	AUTO_ROOT root = root_for_path(ROOT_READS_INPUT, where);
 	if (stat(where, &st) != 0 || !S_ISREG(st.st_mode)) {
 		json_t *section = where[0] == '/' ? json_pack("{s:s}", "repository", where) : NULL;
 		if (section == NULL)
@@ -81,16 +82,6 @@ static json_t *source_of(const struct setup *s, const json_t *original, struct e
 	return source;
 }
 
-static bool user_may(const struct setup *s, const char *path, int mode)
-{
-	become_user(s);
-	bool may = faccessat(AT_FDCWD, path, mode, AT_EACCESS) == 0;
-	int why = errno;
-	become_caller();
-	errno = why;
-	return may;
-}
-
 /* A repository on S3 is checked by the agent, which reports a fault as a condition. */
 enum err_code backup_check_machine(const struct setup *s, const json_t *section, struct err *err)
 {
@@ -98,7 +89,7 @@ enum err_code backup_check_machine(const struct setup *s, const json_t *section,
 	char program[LIMIT_PATH];
 	if (repository == NULL)
 		return ERR_OK;
-	if (repository[0] == '/' && !user_may(s, repository, W_OK | X_OK))
+	if (repository[0] == '/' && access(repository, W_OK | X_OK) < 0)
 		return err_set(err, ERR_SYS, 0,
 			"%s cannot write to the backup repository %s (%s): all nodes must share "
 			"that directory",
@@ -123,14 +114,12 @@ static enum err_code check_source(
 		return ERR_OK;
 	snprintf(path, sizeof(path), "%s/backup/%s/backup.info", directory_of(source),
 		source->stanza);
-	if (!user_may(s, path, R_OK))
+	if (access(path, R_OK) < 0)
 		return err_set(err, ERR_SYS, 0,
 			"%s cannot read %s (%s): --from-stanza names the original in its "
 			"repository",
 			s->user, path, strerror(errno));
-	become_user(s);
 	AUTO_FD fd = open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC);
-	become_caller();
 	if (fd < 0 || read(fd, start, sizeof(start) - 1) <= 0)
 		return ERR_OK;
 	bool encrypted = str_eq(start, ENCRYPTED);
@@ -150,7 +139,7 @@ static enum err_code check_stanza_is_free(
 	if (s->o.adopt || directory_of(own) == NULL)
 		return ERR_OK;
 	snprintf(path, sizeof(path), "%s/backup/%s/backup.info", directory_of(own), own->stanza);
-	if (!user_may(s, path, F_OK))
+	if (access(path, F_OK) < 0)
 		return ERR_OK;
 	return err_set(err, ERR_CONFLICT, 0,
 		"the repository %s has the stanza %s of another cluster: restore that with "

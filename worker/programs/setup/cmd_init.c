@@ -109,11 +109,9 @@ static enum err_code first_token(struct setup *s, struct buf *out, struct err *e
 	if (rc != ERR_OK || has_data || node_store_pid(s) != 0 ||
 		json_object_size(json_object_get(s->registry, "nodes")) > 1)
 		return rc;
-	become_user(s);
 	rc = token_create(s, false, out, err);
 	if (rc == ERR_OK)
 		rc = private_write_json(s->state_dir, REGISTRY_FILE, s->registry, NULL, err);
-	become_caller();
 	return rc;
 }
 

@@ -436,14 +436,12 @@ static enum err_code leave_here(struct setup *s, const char *name, struct err *e
 				"keep the agent running, and see pgregentctl why",
 				WAIT_MS / 1000);
 	}
-	become_user(s);
 	enum err_code rc = private_write(s->state_dir, LEFT_FILE, "", NULL, err);
 	/* An agent that ran has emptied its runtime directory, wherever that is. */
 	char run_dir[LIMIT_PATH];
 	bool named =
 		str_format(run_dir, sizeof(run_dir), "/run/pgregent/%s.%s", s->node.scope, name);
 	enum err_code deleted = secrets_delete(&s->node.set, named ? run_dir : NULL, err);
-	become_caller();
 	if (deleted != ERR_OK)
 		return err_wrap(err, "this node has left the cluster, but still has secrets");
 	if (service_disable(s, err) != ERR_OK)

@@ -163,7 +163,7 @@ static enum err_code check_move(struct setup *s, const json_t *addresses, struct
 	if (registry_find(moved, "nodes", "host", json_path_str(moved, "settings.vip.address")))
 		return err_set(err, ERR_INVAL, 0, "%s is the virtual IP, which no node may keep",
 			json_path_str(moved, "settings.vip.address"));
-	AUTO_FD port = wire_listen(s->host, s->node.set.self.port);
+	AUTO_FD port = machine_listen(s->host, s->node.set.self.port);
 	if (port < 0 && errno == EADDRNOTAVAIL)
 		return err_set(err, ERR_INVAL, 0, "%s is not an address of this machine", s->host);
 	if (node_store_pid(s) != 0)
@@ -192,7 +192,7 @@ static enum err_code move_member_as_user(struct setup *s, const json_t *addresse
 	pid_t parent = getpid(), pid = fork();
 	if (pid == 0) {
 		/* A change of the user cancels the signal, so that is requested afterwards. */
-		if (!drop_to_user(s) || prctl(PR_SET_PDEATHSIG, SIGKILL, 0, 0, 0) < 0 ||
+		if (!drop_to_user() || prctl(PR_SET_PDEATHSIG, SIGKILL, 0, 0, 0) < 0 ||
 			getppid() != parent)
 			err_set(err, ERR_SYS, errno, "could not switch to user %s", s->user);
 		else

@@ -88,10 +88,7 @@ static enum err_code store(const struct setup *s, const struct resize *r, struct
 			config_address_write(s, &text, err) != ERR_OK))
 		return err->code;
 	/* Also without a change, because an earlier run may have been interrupted here. */
-	become_user(s);
-	enum err_code rc = private_write(s->state_dir, RELOAD_FILE, "", NULL, err);
-	become_caller();
-	return rc;
+	return private_write(s->state_dir, RELOAD_FILE, "", NULL, err);
 }
 
 /* Returns whether the server has read the value, or cannot show it. */

@@ -101,17 +101,29 @@ static enum err_code check_replaced(
 	return ERR_OK;
 }
 
+static bool find_file(const struct setup *s, char out_path[static PATH_MAX], struct stat *out_st)
+{
+	AUTO_ROOT root = root_for_path(ROOT_READS_INPUT, s->config);
+	return realpath(s->config, out_path) != NULL && stat(out_path, out_st) == 0;
+}
+
+/* The user may have made the path a link to a file of root, which root must not replace for it. */
+static struct root_scope to_replace(const struct setup *s, const char *path, const struct stat *st)
+{
+	return st->st_uid == s->uid ? root_for_new_file(ROOT_CREATES_NODE, path)
+				    : root_for_path(ROOT_CREATES_NODE, s->config);
+}
+
 enum err_code config_text_read(const struct setup *s, struct buf *out, struct err *err)
 {
 	char path[PATH_MAX];
-	if (realpath(s->config, path) == NULL)
+	struct stat st;
+	if (!find_file(s, path, &st))
 		return err_set(err, ERR_SYS, errno, "could not read %s", s->config);
-	become_user_below_own(s, s->config);
-	become_user_below_own(s, path);
-	enum err_code rc = private_read("", path + 1, out, err);
-	become_caller();
+	enum err_code rc = callers_file_read(s->config, out, err);
 	if (rc != ERR_OK)
 		return rc;
+	AUTO_ROOT root = to_replace(s, path, &st);
 	strrchr(path, '/')[1] = '\0';
 	if (access(path, W_OK) != 0)
 		return err_set(err, ERR_DENIED, errno, "could not write to %s", path);
@@ -141,12 +153,9 @@ enum err_code config_address_write(const struct setup *s, const struct buf *text
 {
 	char path[PATH_MAX];
 	struct stat st;
-	if (realpath(s->config, path) == NULL || stat(path, &st) < 0)
+	if (!find_file(s, path, &st))
 		return err_set(err, ERR_SYS, errno, "could not read %s", s->config);
 	struct file_options o = { .mode = st.st_mode & 0777, .uid = st.st_uid, .gid = st.st_gid };
-	become_user_below_own(s, s->config);
-	become_user_below_own(s, path);
-	enum err_code rc = file_write(path, text->data, text->len, o, err);
-	become_caller();
-	return rc;
+	AUTO_ROOT root = to_replace(s, path, &st);
+	return file_write(path, text->data, text->len, o, err);
 }

@@ -308,8 +308,6 @@ enum err_code config_file_write(const struct setup *s, struct err *err)
 		return err_set(err, ERR_LIMIT, 0,
 			"could not write %s: a value is too long, or not UTF-8", s->config);
 	struct file_options o = { .no_replace = true, .uid = s->uid, .gid = s->gid };
-	become_user_below_own(s, s->config);
-	enum err_code rc = file_write(s->config, text.data, text.len, o, err);
-	become_caller();
-	return rc;
+	AUTO_ROOT root = root_for_new_file(ROOT_CREATES_NODE, s->config);
+	return file_write(s->config, text.data, text.len, o, err);
 }

@@ -54,7 +54,7 @@ static bool find_on_port(const struct setup *s, struct debian_cluster *c)
 	AUTO(buf) text = BUF_INIT(LIST_MAX);
 	const char *argv[] = { "pg_lsclusters", "--json", NULL };
 	/* It opens paths that the user postgres can choose, so it must not run as root. */
-	struct child list = { .argv = argv, .prepare = drop_and_detach, .arg = s };
+	struct child list = { .argv = argv, .prepare = drop_and_detach };
 	if (access("/etc/postgresql", F_OK) != 0 ||
 		child_run(&list, LIST_MS, &text, NULL) != ERR_OK)
 		return false;
@@ -83,9 +83,7 @@ static enum err_code check_database(
 	const struct sql_word words[] = { { "host", c->socket_dir }, { "port", c->port },
 		{ "user", s->user }, { "dbname", name }, { "application_name", "pgregent-setup" },
 		{ "options", SESSION_OPTIONS }, { 0 } };
-	become_user(s);
 	PGconn *conn = sql_open(NULL, words);
-	become_caller();
 	PGresult *result = sql_run(conn, use_sql, SQL_SHORT_MS);
 	const char *use =
 		PQntuples(result) == 1 ? PQgetvalue(result, 0, 0) : "it could not be inspected";
@@ -166,10 +164,10 @@ enum err_code debian_cluster_stop(const struct setup *s, struct err *err)
 	if (debian_cluster_explains_port(s, err))
 		return err->code;
 	snprintf(path, sizeof(path), "/etc/postgresql/%d/main/start.conf", major);
-	become_user_below_own(s, path);
+	AUTO_ROOT in_cluster = root_for_new_file(ROOT_MANAGES_SERVICES, path);
 	enum err_code rc =
 		write_text(path, "# pgregent uses the port of this cluster.\nmanual\n", err);
-	become_caller();
+	AUTO_ROOT root = root_for(ROOT_MANAGES_SERVICES);
 	if (rc != ERR_OK || file_make_dir(DEFAULTS_DIR, 0755, err) != ERR_OK ||
 		write_text(DEFAULTS_DIR "/pgregent.conf",
 			"# Written by pgregent, so that a new major version starts no server.\n"

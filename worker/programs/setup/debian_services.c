@@ -28,13 +28,11 @@ static bool runs_as_packaged(const char *unit)
 }
 
 /* Whether the file has only comments outside of the section [pgbouncer], and includes no other. */
-static bool configures_nothing(const struct setup *s, const char *dir, const char *name)
+static bool configures_nothing(const char *dir, const char *name)
 {
 	AUTO(buf) text = BUF_INIT(PRIVATE_FILE_MAX);
 	bool general = false;
-	become_user(s);
 	enum err_code rc = private_read(dir, name, &text, NULL);
-	become_caller();
 	for (const char *p = buf_str(&text); *(p += strspn(p, " \t\r\n")) != '\0';
 		p += strcspn(p, "\n")) {
 		if (*p == '[')
@@ -85,9 +83,9 @@ void debian_services_inspect(struct setup *s)
 	if (access("/etc/debian_version", F_OK) != 0 || !service_is_used(s))
 		return;
 	s->unused.pgbouncer = runs_as_packaged(PGBOUNCER_UNIT) &&
-			      configures_nothing(s, "/etc/pgbouncer", "pgbouncer.ini");
+			      configures_nothing("/etc/pgbouncer", "pgbouncer.ini");
 	s->unused.etcd = runs_as_packaged(ETCD_UNIT) &&
-			 configures_nothing(s, "/etc/default", "etcd") && etcd_is_empty(s);
+			 configures_nothing("/etc/default", "etcd") && etcd_is_empty(s);
 	if (!s->o.adopt && !s->o.witness)
 		debian_cluster_inspect(s);
 }

@@ -22,7 +22,7 @@ static json_t *read_status(const struct setup *s)
 	snprintf(program, sizeof(program), "%sctl", s->program);
 	const char *argv[] = { program, "-c", s->config, "status", "--format", "json", NULL };
 	struct child c = {
-		.argv = argv, .errors = quiet > 0 ? quiet : 0, .prepare = drop_and_detach, .arg = s
+		.argv = argv, .errors = quiet > 0 ? quiet : 0, .prepare = drop_and_detach
 	};
 	enum err_code rc = child_run(&c, STATUS_MS, &text, NULL);
 	return rc == ERR_OK || rc == ERR_STATE ? json_loads(buf_str(&text), 0, NULL) : NULL;

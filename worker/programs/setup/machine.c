@@ -32,7 +32,7 @@ const char *address_text(const char *host, int port)
 enum err_code machine_user(struct setup *s, struct err *err)
 {
 	const char *name = s->o.user != NULL ? s->o.user : "postgres";
-	const struct passwd *p = geteuid() == 0 ? getpwnam(name) : getpwuid(geteuid());
+	const struct passwd *p = root_has_started_us() ? getpwnam(name) : getpwuid(geteuid());
 	if (p == NULL || p->pw_uid == 0)
 		return err_set(err, ERR_NOTFOUND, 0,
 			"the agent needs a user other than root, and there is no such user %s: "
@@ -40,13 +40,12 @@ enum err_code machine_user(struct setup *s, struct err *err)
 			"PostgreSQL (Debian: postgresql-common; RPM: its -server package), or name "
 			"one with --user",
 			name);
-	if (geteuid() != 0 && s->o.user != NULL && !str_eq(name, p->pw_name))
+	if (!root_has_started_us() && s->o.user != NULL && !str_eq(name, p->pw_name))
 		return err_set(
 			err, ERR_DENIED, 0, "--user %s: only root can choose the user", name);
-	s->uid = p->pw_uid;
-	s->gid = p->pw_gid;
-	snprintf(s->user, sizeof(s->user), "%s", p->pw_name);
-	return ERR_OK;
+	struct agent_user user = { .uid = p->pw_uid, .gid = p->pw_gid };
+	snprintf(user.name, sizeof(user.name), "%s", p->pw_name);
+	return node_user_take(s, &user, err);
 }
 
 /* ---- paths ---- */
@@ -233,6 +232,12 @@ static enum err_code port_refused(const struct setup *s, int port, struct err *e
 		port == s->o.rest_port ? "--rest-port" : "--raft-port");
 }
 
+int machine_listen(const char *host, int port)
+{
+	AUTO_ROOT root = root_for(ROOT_PROBES_NETWORK);
+	return wire_listen(host, port);
+}
+
 /* The sockets stay open: the cluster connects to them, and a second command finds them taken. */
 enum err_code machine_hold_ports(struct setup *s, struct err *err)
 {
@@ -245,12 +250,12 @@ enum err_code machine_hold_ports(struct setup *s, struct err *err)
 			continue;
 		if (will_be_free && ports[i] == s->o.port && address_is_localhost(s->host))
 			continue;
-		if ((s->held[i] = wire_listen(s->host, ports[i])) < 0)
+		if ((s->held[i] = machine_listen(s->host, ports[i])) < 0)
 			return port_refused(s, ports[i], err);
 	}
 	if (s->o.adopt || s->o.witness || will_be_free || !str_starts(s->listen, "127.0.0.1,"))
 		return ERR_OK;
-	AUTO_FD local = wire_listen("127.0.0.1", s->o.port);
+	AUTO_FD local = machine_listen("127.0.0.1", s->o.port);
 	return local < 0 && errno == EADDRINUSE ? port_refused(s, s->o.port, err) : ERR_OK;
 }
 
@@ -282,9 +287,7 @@ static bool has_postgres(struct setup *s, int wanted)
 	char path[LIMIT_PATH], major[16];
 	if (!program_find(s->bin_dir, "initdb", path, sizeof(path)))
 		return false;
-	become_user(s);
 	enum err_code rc = program_version(s->bin_dir, "postgres", major, sizeof(major), NULL);
-	become_caller();
 	if (rc != ERR_OK)
 		return false;
 	s->major = program_version_number(major) / 10000;
@@ -310,9 +313,11 @@ static bool search_postgres(struct setup *s, int wanted)
 static enum err_code check_empty(const struct setup *s, const char *dir, struct err *err)
 {
 	DIR *d = opendir(dir);
+	/* node_files_check refuses a directory that the user cannot use, and says more about it. */
 	if (d == NULL)
-		return errno == ENOENT ? ERR_OK
-				       : err_set(err, ERR_SYS, errno, "could not read %s", dir);
+		return errno == ENOENT || errno == EACCES
+			       ? ERR_OK
+			       : err_set(err, ERR_SYS, errno, "could not read %s", dir);
 	unsigned entries = 0;
 	while (readdir(d) != NULL)
 		entries++;

@@ -45,15 +45,16 @@ static bool is_configuration(const char *path)
 	AUTO(buf) text = BUF_INIT(PRIVATE_FILE_MAX);
 	struct local_config c;
 	struct err err = ERR_INIT;
-	if (access(path, F_OK) != 0)
-		return false;
-	bool is = local_load(&c, path, &err) == ERR_OK &&
-		  (json_object_get(c.lines, "scope") != NULL ||
-			  json_object_get(c.lines, "postgresql") != NULL);
-	local_done(&c);
+	bool is = false;
+	if (access(path, F_OK) == 0) {
+		is = local_load(&c, path, &err) == ERR_OK &&
+		     (json_object_get(c.lines, "scope") != NULL ||
+			     json_object_get(c.lines, "postgresql") != NULL);
+		local_done(&c);
+	}
 	/* A configuration with a syntax error must not become a new cluster. */
 	buf_adds(&text, "\n");
-	return is || (private_read(".", path, &text, NULL) == ERR_OK &&
+	return is || (callers_file_read(path, &text, NULL) == ERR_OK &&
 			     (strstr(buf_str(&text), "\nscope:") != NULL ||
 				     strstr(buf_str(&text), "\npostgresql:") != NULL));
 }
@@ -64,6 +65,7 @@ static int run_agent(struct setup *s, char **argv)
 	snprintf(path, sizeof(path), "./%s", argv[1]);
 	argv[0] = s->program;
 	argv[1] = path;
+	AUTO_ROOT root = root_for(ROOT_STARTS_AGENT);
 	execvp(s->program, argv);
 	fprintf(stderr, "pgregent: could not execute %s: %s\n", s->program, strerror(errno));
 	return 1;
@@ -87,6 +89,7 @@ int main(int argc, char **argv)
 	struct err err = ERR_INIT;
 	AUTO(buf) shown = BUF_INIT(4096);
 	find_pgregent(argv[0], setup.program);
+	(void)agent_user_enter(); /* node_user_take reports it if root cannot change its IDs. */
 	if (argc > 1 && is_configuration(argv[1]))
 		return run_agent(&setup, argv);
 	text_input_trim_arguments(argc, argv, NULL);
@@ -103,6 +106,7 @@ int main(int argc, char **argv)
 	fflush(stdout);
 	buf_add_shown(&shown, err.text);
 	if (status != 0)
-		fprintf(stderr, "pgregent: %s\n", buf_str(&shown));
+		fprintf(stderr, "pgregent: %s%s\n", buf_str(&shown),
+			strstr(err.text, strerror(EACCES)) != NULL ? root_hint() : "");
 	return status;
 }

@@ -25,21 +25,18 @@ static enum err_code check_writable(
 	const struct setup *s, const char *dir, bool by_agent, struct err *err)
 {
 	char nearest[LIMIT_PATH];
+	AUTO_ROOT scope = by_agent ? (struct root_scope){ 0 }
+				   : root_for_new_file(ROOT_CREATES_NODE, s->config);
 	snprintf(nearest, sizeof(nearest), "%s", dir);
 	while (access(nearest, F_OK) != 0 && errno == ENOENT && strrchr(nearest, '/') > nearest)
 		*strrchr(nearest, '/') = '\0';
-	bool exists = access(dir, F_OK) == 0, root = geteuid() == 0;
+	bool exists = access(dir, F_OK) == 0, root = root_has_started_us();
 	if (access(nearest, F_OK) != 0 && errno == ENOENT)
 		nearest[1] = '\0';
-	if (by_agent)
-		become_user(s);
-	int rc = faccessat(AT_FDCWD, nearest, root && !exists ? X_OK : W_OK | X_OK, AT_EACCESS);
-	int why = errno;
-	become_caller();
-	if (rc == 0)
+	if (access(nearest, root && !exists ? X_OK : W_OK | X_OK) == 0)
 		return ERR_OK;
 	return err_set(err, ERR_DENIED, 0, "user %s cannot write to %s (%s)%s", s->user, dir,
-		strerror(why),
+		strerror(errno),
 		root || s->o.dir != NULL ? "" : ": run this as root, or give --dir DIR");
 }
 
@@ -89,9 +86,7 @@ enum err_code node_files_check(const struct setup *s, struct err *err)
 json_t *node_files_identity(const struct setup *s, struct err *err)
 {
 	AUTO(buf) key = BUF_INIT(PRIVATE_FILE_MAX);
-	become_user(s);
 	enum err_code rc = private_read(s->state_dir, IDENTITY_FILE, &key, err);
-	become_caller();
 	return rc == ERR_OK	    ? json_string(buf_str(&key))
 	       : rc == ERR_NOTFOUND ? pki_key_new(err)
 				    : NULL;
@@ -121,11 +116,15 @@ static bool make_one_without_links(
 	char parent[LIMIT_PATH], real[LIMIT_PATH] = "", opened[LIMIT_PATH];
 	const char *name = strrchr(path, '/');
 	snprintf(parent, sizeof(parent), "%.*s", (int)(name - path), path);
-	AUTO_FD fd = open(parent, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	AUTO_FD fd = open(parent, O_PATH | O_DIRECTORY | O_CLOEXEC);
 	snprintf(opened, sizeof(opened), "/proc/self/fd/%d", fd);
 	bool direct = readlink(opened, real, sizeof(real) - 1) > 0 && str_eq(real, parent);
+	struct stat st;
+	bool is_roots = fstat(fd, &st) == 0 && st.st_uid != s->uid;
+	AUTO_ROOT root = root_for(ROOT_CREATES_NODE);
 	errno = EACCES;
-	return direct && str_format(opened, sizeof(opened), "/proc/self/fd/%d%s", fd, name) &&
+	return direct && is_roots &&
+	       str_format(opened, sizeof(opened), "/proc/self/fd/%d%s", fd, name) &&
 	       make_one(s, opened, mode, for_agent);
 }
 
@@ -140,10 +139,11 @@ static enum err_code make_dir(
 			continue;
 		snprintf(path, sizeof(path), "%.*s", (int)len, dir);
 		mode_t its_mode = dir[len] == '\0' ? mode : 0755;
-		become_user_below_own(s, path);
+		if (access(path, F_OK) == 0)
+			continue;
+		AUTO_ROOT root = root_for_new_file(ROOT_CREATES_NODE, path);
 		made = make_one(s, path, its_mode, for_agent);
-		become_caller();
-		if (!made && errno == EACCES && geteuid() == 0)
+		if (!made && errno == EACCES && root_has_started_us() && !root.granted)
 			made = make_one_without_links(s, path, its_mode, for_agent);
 	}
 	umask(mask);
@@ -165,14 +165,12 @@ enum err_code node_files_begin(struct setup *s, const json_t *identity, struct e
 		rc = make_dir(s, s->socket_dir, 0755, true, err);
 	if (rc != ERR_OK)
 		return rc;
-	become_user(s);
 	/* Unlike initdb, pg_basebackup leaves the mode of a directory that exists. */
 	if (!s->o.witness && !s->o.adopt && chmod(s->data_dir, 0700) < 0)
 		rc = err_set(err, ERR_SYS, errno, "could not set the mode of %s", s->data_dir);
 	else
 		rc = private_write(
 			s->state_dir, IDENTITY_FILE, json_string_value(identity), NULL, err);
-	become_caller();
 	return rc;
 }
 
@@ -183,7 +181,6 @@ enum err_code node_files_write(struct setup *s, struct err *err)
 	json_auto_t *tree = json_pack("{s:{s:b,s:s,s:s},s:{}}", "raft", "managed", 1, "self_addr",
 		address_text(s->host, s->o.raft_port), "data_dir", s->state_dir, "postgresql");
 	shared_apply(tree, json_object_get(s->registry, "settings"));
-	become_user(s);
 	enum err_code rc = raft_read(set, json_object_get(tree, "raft"), err);
 	if (rc == ERR_OK)
 		rc = registry_write_shared(set, s->registry, NULL, err);
@@ -195,7 +192,6 @@ enum err_code node_files_write(struct setup *s, struct err *err)
 		rc = registry_write_partners(set, s->registry, 1, !s->first, NULL, err);
 	if (rc == ERR_OK)
 		rc = authorities_write_files(set, s->authorities, s->registry, &unused, err);
-	become_caller();
 	return rc;
 }
 
@@ -204,13 +200,14 @@ enum err_code node_files_write(struct setup *s, struct err *err)
 static enum err_code read_configuration(struct setup *s, struct err *err)
 {
 	struct local_config c;
-	if (access(s->config, R_OK) != 0)
+	if (!caller_may_read(s->config))
 		return err_set(err, ERR_NOTFOUND, 0, "could not read %s (%s): %s", s->config,
 			strerror(errno),
-			errno == EACCES ? "run this as root"
-					: "run this on a node, with the --dir or --config of its "
-					  "init or join");
-	enum err_code rc = local_load(&c, s->config, err);
+			errno == EACCES && !root_has_started_us()
+				? "run this as root"
+				: "run this on a node, with the --dir or --config of its "
+				  "init or join");
+	enum err_code rc = local_load_for_caller(&c, s->config, err);
 	json_decref(s->tree);
 	s->tree = json_incref(c.tree);
 	local_done(&c);
@@ -231,10 +228,8 @@ enum err_code node_files_open(struct setup *s, struct err *err)
 	s->o.witness = json_object_get(s->tree, "postgresql") == NULL;
 	snprintf(s->state_dir, sizeof(s->state_dir), "%s", set->base);
 	if (private_exists(set->base, LEFT_FILE)) {
-		become_user(s);
 		/* Its leave may have been killed before that. A store that runs does it itself. */
 		enum err_code rc = node_store_pid(s) == 0 ? secrets_delete(set, NULL, err) : ERR_OK;
-		become_caller();
 		if (rc != ERR_OK)
 			return err_wrap(
 				err, "this node has left its cluster, but still has secrets");
@@ -245,10 +240,8 @@ enum err_code node_files_open(struct setup *s, struct err *err)
 	}
 	json_decref(s->registry);
 	json_decref(s->authorities);
-	become_user(s);
 	s->registry = private_read_json(set->base, REGISTRY_FILE, err);
 	s->authorities = s->registry ? private_read_json(set->base, AUTHORITIES_FILE, err) : NULL;
-	become_caller();
 	if (s->authorities == NULL)
 		return err->code;
 	const char *name = registry_find(s->registry, "nodes", "raft", set->self.text);
@@ -338,9 +331,7 @@ PGconn *node_login(const struct setup *s, const char *hosts, const char *ports, 
 		{ "sslcert", crt }, { "sslkey", key }, { "target_session_attrs", attributes },
 		{ "options", SESSION_OPTIONS " -c statement_timeout=10s" }, { 0 } };
 	alive_say(0); /* Each host has a timeout of its own. */
-	become_user(s);
 	PGconn *conn = sql_open(NULL, words);
-	become_caller();
 	alive_say(ALIVE_S);
 	return conn;
 }

@@ -57,7 +57,7 @@ static enum err_code run_reader(
 	AUTO_FREE char *text = json_compact(request);
 	if (text == NULL || setenv("PGREGENT_BACKUP", text, 1) < 0)
 		return err_set(err, ERR_NOMEM, 0, "out of memory");
-	int status = run_as_user(s, (char *[]){ program, "inspect", NULL }, out);
+	int status = run_as_user((char *[]){ program, "inspect", NULL }, out);
 	unsetenv("PGREGENT_BACKUP");
 	return status == 0 ? ERR_OK
 			   : err_set(err, ERR_STATE, 0,

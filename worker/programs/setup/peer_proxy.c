@@ -26,7 +26,8 @@
 static pid_t fork_dependent(void)
 {
 	pid_t parent = getpid(), pid = fork();
-	if (pid == 0 && (prctl(PR_SET_PDEATHSIG, SIGKILL, 0, 0, 0) < 0 || getppid() != parent))
+	if (pid == 0 && (!root_give_up() || prctl(PR_SET_PDEATHSIG, SIGKILL, 0, 0, 0) < 0 ||
+				getppid() != parent))
 		_exit(1);
 	return pid;
 }

@@ -44,7 +44,7 @@ json_t *server_certificate_read(const char *path, const json_t *registry, struct
 {
 	AUTO(buf) bytes = BUF_INIT(PRIVATE_FILE_MAX);
 	AUTO(buf) text = BUF_INIT(PRIVATE_FILE_MAX);
-	if (private_read(path[0] == '/' ? "" : ".", path + (path[0] == '/'), &bytes, err) != ERR_OK)
+	if (callers_file_read(path, &bytes, err) != ERR_OK)
 		return NULL;
 	if (text_input_decode(buf_str(&bytes), bytes.len, &text, err) != ERR_OK) {
 		err_wrap(err, "--certificate %s", path);

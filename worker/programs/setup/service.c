@@ -33,20 +33,21 @@ static int run_within(int64_t timeout_ms, struct child *c, struct buf *out)
 
 static int systemctl(char *const argv[], int64_t timeout_ms, struct buf *out)
 {
+	AUTO_ROOT root = root_for(ROOT_MANAGES_SERVICES);
 	return run_within(timeout_ms, &(struct child){ .argv = (const char *const *)argv }, out);
 }
 
 /* In a session of its own, the program cannot type into root's terminal. */
-bool drop_and_detach(const void *setup)
+bool drop_and_detach(const void *unused)
 {
-	return setsid() >= 0 && drop_to_user(setup);
+	(void)unused;
+	return setsid() >= 0 && drop_to_user();
 }
 
-int run_as_user(const struct setup *s, char *const argv[], struct buf *out)
+int run_as_user(char *const argv[], struct buf *out)
 {
 	struct child c = { .argv = (const char *const *)argv,
 		.prepare = drop_and_detach,
-		.arg = s,
 		.death_signal = SIGINT };
 	return run_within(WAIT_FOREVER, &c, out);
 }
@@ -68,7 +69,7 @@ static enum err_code find_unit(const struct setup *s, char out[static UNIT_MAX])
 	name_unit(s, out);
 	snprintf(wanted, sizeof(wanted), " %s ", s->config);
 	char *argv[] = { "systemctl", "show", "--property=ExecStart", out, NULL };
-	if (geteuid() != 0 || access("/run/systemd/system", F_OK) != 0)
+	if (!root_has_started_us() || access("/run/systemd/system", F_OK) != 0)
 		return ERR_NOTFOUND;
 	int status = systemctl(argv, SYSTEMCTL_MS, &command);
 	if (status < 0)
@@ -92,6 +93,7 @@ static enum err_code grant_capabilities(const struct setup *s, const char *unit,
 		return ERR_OK;
 	snprintf(dir, sizeof(dir), DROP_IN_DIR, unit);
 	snprintf(path, sizeof(path), DROP_IN_FILE, unit);
+	AUTO_ROOT root = root_for(ROOT_MANAGES_SERVICES);
 	if (access(path, F_OK) == 0)
 		return ERR_OK;
 	if (file_make_dir(dir, 0755, err) != ERR_OK)
@@ -102,6 +104,7 @@ static enum err_code grant_capabilities(const struct setup *s, const char *unit,
 /* systemctl does not sync the links that enable a unit, so a power cut could undo its work. */
 static enum err_code sync_units(struct err *err)
 {
+	AUTO_ROOT root = root_for(ROOT_MANAGES_SERVICES);
 	AUTO_FD dir = open("/etc/systemd/system", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 	return dir < 0 || syncfs(dir) == 0
 		       ? ERR_OK
@@ -171,7 +174,7 @@ enum err_code service_foreground(struct setup *s, struct err *err)
 	unsigned count = 1;
 	if (s->o.witness)
 		argv[count++] = "--witness";
-	if (geteuid() == 0 && !str_eq(s->user, "postgres")) {
+	if (root_has_started_us() && !str_eq(s->user, "postgres")) {
 		argv[count++] = "--user";
 		argv[count++] = s->user;
 	}
@@ -193,9 +196,10 @@ enum err_code service_foreground(struct setup *s, struct err *err)
 			log);
 	fflush(stdout);
 	alive_say(0);
-	if (on_terminal && terminal_log_start(s, log, err) != ERR_OK)
+	if (on_terminal && terminal_log_start(log, err) != ERR_OK)
 		return err->code;
 	signal(SIGPIPE, SIG_DFL);
+	AUTO_ROOT root = root_for(ROOT_STARTS_AGENT);
 	execvp(s->program, argv);
 	return err_set(err, ERR_SYS, errno, "could not execute %s", s->program);
 }
@@ -208,6 +212,7 @@ enum err_code service_disable(const struct setup *s, struct err *err)
 	enum err_code found = find_unit(s, unit);
 	/* An agent with another configuration would pass the capabilities on to PostgreSQL. */
 	snprintf(path, sizeof(path), DROP_IN_FILE, unit);
+	AUTO_ROOT root = root_for(ROOT_MANAGES_SERVICES);
 	if (found == ERR_OK && unlink(path) < 0 && errno != ENOENT)
 		fprintf(stderr, "Warning: could not remove %s: %s\n", path, strerror(errno));
 	if (found == ERR_NOTFOUND)

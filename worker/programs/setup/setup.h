@@ -5,6 +5,7 @@
 #pragma once
 #include <sys/types.h>
 
+#include "common/config/agent_user.h"
 #include "common/ext/sql.h"
 #include "worker/programs/etcd/managed/authorities.h"
 #include "worker/programs/etcd/managed/registry.h"
@@ -38,7 +39,7 @@ struct options {
 struct setup {
 	struct options o;
 	char program[LIMIT_PATH]; /* pgregent itself */
-	/* The agent's user. As root, the files of the node are accessed with its IDs. */
+	/* The agent's user. Root acts with its IDs. */
 	char user[LIMIT_NAME];
 	uid_t uid;
 	gid_t gid;
@@ -80,6 +81,7 @@ MUST_USE enum err_code machine_paths(struct setup *s, struct err *err);
 /* peer: an address that this node must reach; NULL = none is known. */
 MUST_USE enum err_code machine_identity(struct setup *s, const char *peer, struct err *err);
 MUST_USE enum err_code machine_hold_ports(struct setup *s, struct err *err);
+int machine_listen(const char *host, int port); /* as wire_listen */
 void machine_release_ports(struct setup *s);
 MUST_USE enum err_code machine_etcd(struct setup *s, struct err *err);
 /* major 0: the newest. Also chooses the data directory, which must be empty without --adopt. */
@@ -126,12 +128,11 @@ const char *layout_data_home(const char *bin_dir);
 MUST_USE enum err_code layout_check_unit(const char *data_dir, int major, struct err *err);
 
 /* user.c. A caller other than root stays who it is. */
-void become_user(const struct setup *s); /* until become_caller */
-/* The same, if the user owns a directory above `path`, and so could lead root elsewhere by a link.
- */
-void become_user_below_own(const struct setup *s, const char *path);
-void become_caller(void);
-bool drop_to_user(const void *setup); /* for good; false with errno */
+MUST_USE enum err_code node_user_take(
+	struct setup *s, const struct agent_user *user, struct err *err);
+bool drop_to_user(void); /* for good; false with errno */
+/* Reads a file that the command line names. */
+MUST_USE enum err_code callers_file_read(const char *path, struct buf *out, struct err *err);
 /* Sets the user of a node that is set up. */
 MUST_USE enum err_code node_user_find(struct setup *s, const char *state_dir, struct err *err);
 
@@ -251,8 +252,8 @@ MUST_USE enum err_code authority_match(const struct setup *s, struct err *err);
 /* service.c */
 /* Runs a program that has a time limit of its own as PostgreSQL's user. Returns its exit status, or
  * -1. out: NULL, or its standard output. */
-int run_as_user(const struct setup *s, char *const argv[], struct buf *out);
-bool drop_and_detach(const void *setup); /* the `prepare` of such a child */
+int run_as_user(char *const argv[], struct buf *out);
+bool drop_and_detach(const void *unused); /* the `prepare` of such a child */
 /* Whether a unit of systemd runs this node's agent, or will. */
 bool service_is_used(const struct setup *s);
 int64_t service_pid(const struct setup *s); /* 0 = none */
@@ -266,7 +267,7 @@ enum err_code service_disable(const struct setup *s, struct err *err);
 
 /* terminal_log.c. Standard error goes to the file from now on, and only the agent's errors also to
  * the terminal. */
-MUST_USE enum err_code terminal_log_start(const struct setup *s, const char *path, struct err *err);
+MUST_USE enum err_code terminal_log_start(const char *path, struct err *err);
 
 /* adopt.c */
 MUST_USE enum err_code adopt_inspect(struct setup *s, struct err *err); /* changes nothing */

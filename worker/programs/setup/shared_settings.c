@@ -150,12 +150,12 @@ static enum err_code check_pooler(const struct setup *s, const json_t *settings,
 		bool will_be_free = s->unused.pgbouncer && port == POOLER_PORT;
 		if (will_be_free && address_is_localhost(s->host))
 			continue;
-		AUTO_FD own = port != 0 ? wire_listen(s->host, port) : -1;
+		AUTO_FD own = port != 0 ? machine_listen(s->host, port) : -1;
 		bool in_use = port != 0 && own < 0 && errno == EADDRINUSE;
 		/* Debian's own service listens there, and the pooler of a virtual IP everywhere. */
 		if (port != 0 && !in_use && !will_be_free &&
 			json_object_get(settings, "vip") != NULL && !str_starts(s->host, "127.")) {
-			AUTO_FD local = wire_listen("127.0.0.1", port);
+			AUTO_FD local = machine_listen("127.0.0.1", port);
 			in_use = local < 0 && errno == EADDRINUSE;
 		}
 		if (in_use)
@@ -167,9 +167,7 @@ static enum err_code check_pooler(const struct setup *s, const json_t *settings,
 				"has stopped",
 				port);
 	}
-	become_user(s);
 	warn_of_old_pgbouncer(program);
-	become_caller();
 	return ERR_OK;
 }
 
@@ -181,21 +179,19 @@ static enum err_code check_vip(const json_t *settings, bool is_new, struct err *
 	if (address_find(&a, json_path_or_empty(settings, "vip.address"),
 		    json_path_or_empty(settings, "vip.interface"), err) != ERR_OK)
 		return err->code;
+	AUTO_ROOT root = root_for(ROOT_PROBES_NETWORK);
 	if (is_new && neighbours_probe(&a, &probe) == ERR_CONFLICT)
 		return err_set(err, ERR_CONFLICT, 0, "%s", probe.text);
 	return ERR_OK;
 }
 
-/* Only the agent runs the command. Even this check has the rights of the agent's user. */
 static enum err_code check_notify(const struct setup *s, const char *command, struct err *err)
 {
 	struct stat st;
-	become_user(s);
 	int error = stat(command, &st) < 0 || faccessat(AT_FDCWD, command, X_OK, AT_EACCESS) < 0
 			    ? errno
 		    : S_ISREG(st.st_mode) ? 0
 					  : EISDIR;
-	become_caller();
 	if (error == 0)
 		return ERR_OK;
 	return err_set(err, ERR_INVAL, error,

@@ -52,9 +52,9 @@ static _Noreturn void copy_lines(const char *path)
 
 /* In a session of its own, the process outlasts Ctrl-C and gets the agent's last lines. It is no
  * child of the agent, whose supervisor accounts for each of its children. */
-static _Noreturn void detach(const struct setup *s, const char *path, int from)
+static _Noreturn void detach(const char *path, int from)
 {
-	if (dup2(from, STDIN_FILENO) < 0 || setsid() < 0 || !drop_to_user(s))
+	if (dup2(from, STDIN_FILENO) < 0 || setsid() < 0 || !drop_to_user())
 		_exit(1);
 	pid_t pid = fork();
 	if (pid != 0)
@@ -67,7 +67,7 @@ static _Noreturn void detach(const struct setup *s, const char *path, int from)
 	copy_lines(path);
 }
 
-enum err_code terminal_log_start(const struct setup *s, const char *path, struct err *err)
+enum err_code terminal_log_start(const char *path, struct err *err)
 {
 	int ends[2], status = 1;
 	if (pipe2(ends, O_CLOEXEC) < 0)
@@ -76,7 +76,7 @@ enum err_code terminal_log_start(const struct setup *s, const char *path, struct
 	AUTO_FD to = ends[1];
 	pid_t pid = fork();
 	if (pid == 0)
-		detach(s, path, from);
+		detach(path, from);
 	if (pid < 0 || waitpid(pid, &status, 0) < 0 || status != 0)
 		return err_set(
 			err, ERR_STATE, 0, "could not start the process that writes %s", path);

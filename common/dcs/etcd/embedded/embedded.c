@@ -8,6 +8,7 @@
 
 #include "common/core/clock.h"
 #include "common/core/log.h"
+#include "common/core/root.h"
 #include "common/core/str.h"
 #include "common/dcs/etcd/v3/etcd3.h"
 #include "common/ext/json.h"
@@ -278,7 +279,8 @@ static enum err_code open_raft(struct dcs **out, const struct dcs_config *cfg, s
 	/* An agent's own pgregent-store is about to write it. A tool is told whose it is. */
 	char key[LIMIT_PATH];
 	if (cfg->is_ctl && !cfg->in_agent &&
-		(!raft_file(&s, "client.key", key, sizeof(key)) || access(key, R_OK) < 0))
+		(!raft_file(&s, "client.key", key, sizeof(key)) ||
+			access(root_readable(key), R_OK) < 0))
 		return err_set(err, ERR_SYS, errno,
 			"%s: this file is needed to connect to the embedded etcd; it belongs to "
 			"the agent's user. For access from another machine see "
