@@ -116,11 +116,10 @@ def test_check_warns_of_what_the_upgrade_endangers(upgrade, work, monkeypatch):
     os.makedirs("%s/etc/%d/main" % (work, u.old))
     with open("%s/etc/%d/main/postgresql.conf" % (work, u.old), "w") as f:
         f.write("data_directory = '%s/data'\n" % n0.dir)
-    n0.sql("CREATE SUBSCRIPTION orders CONNECTION 'host=/nowhere' PUBLICATION orders WITH (connect = false)")
     n0.sql("SELECT pg_switch_wal()")
     wait_until(lambda: n0.sql("SELECT failed_count > 0 FROM pg_stat_archiver") == [(True,)], BOUND, "archiving fails")
     said = u.command("--check", "--keep", "none", "--skip-trial")
-    for text in ("main names this data directory, so purging", "subscription orders will be disabled", "archiving fails at 0000",
+    for text in ("main names this data directory, so purging", "archiving fails at 0000",
                  "physical slot s1 will be lost", "findings are left out"):
         assert text in said, said
 

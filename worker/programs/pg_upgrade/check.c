@@ -166,16 +166,25 @@ static void check_archiver(struct check *k, PGconn *conn)
 	PQclear(rows);
 }
 
-/* pg_upgrade keeps the state of a subscription only if the old version is 17 or later. */
-static void check_subscriptions(struct check *k, PGconn *conn)
+static void check_subscriptions(struct check *k)
 {
-	PGresult *rows = sql_rows(conn, "SELECT subname FROM pg_subscription ORDER BY 1");
-	for (int i = 0; k->j->u.from < 17 && i < PQntuples(rows); i++)
-		report(k, LEVEL_WARNING,
-			"subscription %s will be disabled, and lose its position: stop the writes "
-			"on its publisher first. Afterwards run ALTER SUBSCRIPTION ... ENABLE, and "
-			"REFRESH PUBLICATION WITH (copy_data = false)",
-			PQgetvalue(rows, i, 0));
+	json_auto_t *subscriptions = subscriptions_read(k->local);
+	struct path obstacle = subscriptions_obstacle(subscriptions);
+	if (obstacle.s[0] != '\0')
+		report(k, LEVEL_ERROR, "%s", obstacle.s);
+}
+
+/* pg_upgrade refuses them too, but names none, and its check may not be able to log in. */
+static void check_prepared_transactions(struct check *k, PGconn *conn)
+{
+	PGresult *rows = sql_rows(conn, "SELECT quote_literal(gid), database FROM "
+					"pg_prepared_xacts ORDER BY prepared LIMIT 1");
+	if (PQntuples(rows) > 0)
+		report(k, LEVEL_ERROR,
+			"the prepared transaction %s of database %s cannot be upgraded: let its "
+			"manager end it, or run COMMIT PREPARED or ROLLBACK PREPARED. "
+			"pg_prepared_xacts lists all",
+			PQgetvalue(rows, 0, 0), PQgetvalue(rows, 0, 1));
 	PQclear(rows);
 }
 
@@ -228,7 +237,8 @@ void step_check(struct job *j)
 	check_outside_standbys(&k, conn);
 	if (k.leads) {
 		check_slots(&k, conn);
-		check_subscriptions(&k, conn);
+		check_subscriptions(&k);
+		check_prepared_transactions(&k, conn);
 		check_archiver(&k, conn);
 	} else {
 		check_access_to_leader(&k);

@@ -63,7 +63,7 @@ void step_respond(const char *outcome, const char *error)
 	if (self.step != NULL && self.step->run == step_check)
 		rmdir(j->work.s);
 	if (runs)
-		cluster_stop_search(j);
+		cluster_stop_servers(j);
 	/* The supervisor runs that step in place of a postmaster, whose output is the log. */
 	if (runs && error[0] != '\0')
 		fprintf(stderr, "pgregent-pgupgrade: %s\n", error);

@@ -260,6 +260,13 @@ enum verdict cluster_check(const struct job *j, const json_t *old, const char *d
 		       : VERDICT_BAD;
 }
 
+static void refuse_copying(const json_t *subscriptions)
+{
+	struct path obstacle = subscriptions_obstacle(subscriptions);
+	if (obstacle.s[0] != '\0')
+		fail("%s", obstacle.s);
+}
+
 void step_prepare(struct job *j)
 {
 	AUTO(buf) why = BUF_INIT(CONFIG_MAX);
@@ -274,6 +281,8 @@ void step_prepare(struct job *j)
 	struct owner_code code = owner_code_of_server(json_object_get(j->request, "local"));
 	owner_code_refuse(&code);
 	json_decref(code.found);
+	json_auto_t *subscriptions = subscriptions_read(json_object_get(j->request, "local"));
+	refuse_copying(subscriptions);
 	files_make_dir(j->work.s, 0700);
 	bool outside = data_wal_dir(j, &wal);
 	cluster_create(j, old, j->other.s, outside ? wal.s : NULL);
@@ -309,47 +318,86 @@ void step_result(struct job *j)
 	json_object_update(j->response, result);
 }
 
-static struct path search_log(const struct job *j)
+/* The old or the new cluster, as pg_upgrade starts it: no client can reach it. */
+struct side {
+	int major;
+	const char *bin, *data;
+	struct path log; /* it exists for as long as the server may run */
+};
+
+static struct side old_side(const struct job *j)
 {
-	return path_of("%s/search.log", j->work.s);
+	return (struct side){ j->u.from, j->old_bin.s, j->data.s,
+		path_of("%s/search.log", j->work.s) };
 }
 
-/* The log exists for as long as the server may run. */
-void cluster_stop_search(const struct job *j)
+static struct side new_side(const struct job *j)
+{
+	return (struct side){ j->u.to, j->new_bin.s, j->other.s, path_of("%s/new.log", j->work.s) };
+}
+
+/* Returns the connection parameters. */
+static json_t *start_side(
+	const struct job *j, const json_t *old, struct side side, const char *more)
+{
+	AUTO(buf) output = BUF_INIT(OUTPUT_MAX);
+	struct path options = path_of(
+		"-b -p " PRIVATE_PORT " -c unix_socket_directories='%s' %s", j->sockets.s, more);
+	struct path private = private_server_options(side.major);
+	const char *const argv[] = { "pg_ctl", "start", "--wait", "--timeout=86400", "--pgdata",
+		side.data, "--log", side.log.s, "--options", options.s, "--options", private.s,
+		NULL };
+	if (!process_run(j, side.bin, argv, &output)) {
+		if (files_exist(side.log.s))
+			files_read_end(side.log.s, &output);
+		fail("could not start PostgreSQL %d: %s", side.major, output_end(&output));
+	}
+	return json_pack("{s:s,s:s,s:s,s:s}", "host", j->sockets.s, "port", PRIVATE_PORT, "user",
+		json_path_str(old, "user"), "dbname", "template1");
+}
+
+static void stop_side(const struct job *j, struct side side)
 {
 	AUTO(buf) output = BUF_INIT(OUTPUT_MAX);
 	const char *const argv[] = { "pg_ctl", "stop", "--wait", "--timeout=86400", "--pgdata",
-		j->data.s, NULL };
-	if (j->old_bin.s[0] == '\0' || !files_exist(search_log(j).s))
+		side.data, NULL };
+	if (side.bin[0] == '\0' || !files_exist(side.log.s))
 		return;
-	(void)process_run(j, j->old_bin.s, argv, &output);
-	files_remove(search_log(j).s);
+	(void)process_run(j, side.bin, argv, &output);
+	files_remove(side.log.s);
 }
 
-/* An owner can change the schema until the shutdown. So the search that decides runs on the old
- * server as pg_upgrade starts it, which no client can reach. */
-static void search_stopped_cluster(const struct job *j, json_t *old)
+void cluster_stop_servers(const struct job *j)
 {
-	AUTO(buf) output = BUF_INIT(OUTPUT_MAX);
-	struct path log = search_log(j);
-	struct path options = path_of("-b -p " PRIVATE_PORT " -c unix_socket_directories='%s' %s",
-		j->sockets.s, old_options(j, j->other.s).s);
-	struct path private = private_server_options(j->u.from);
-	const char *const argv[] = { "pg_ctl", "start", "--wait", "--timeout=86400", "--pgdata",
-		j->data.s, "--log", log.s, "--options", options.s, "--options", private.s, NULL };
-	json_auto_t *words = json_pack("{s:s,s:s,s:s,s:s}", "host", j->sockets.s, "port",
-		PRIVATE_PORT, "user", json_path_str(old, "user"), "dbname", "template1");
-	if (!process_run(j, j->old_bin.s, argv, &output)) {
-		if (files_exist(log.s))
-			files_read_end(log.s, &output);
-		fail("could not start PostgreSQL %d: %s", (int)j->u.from, output_end(&output));
-	}
+	stop_side(j, old_side(j));
+	stop_side(j, new_side(j));
+}
+
+/* An owner can change the schema until the shutdown, and a subscription goes on until then. So what
+ * decides is read from the stopped cluster. Returns the subscriptions. */
+static json_t *search_stopped_cluster(const struct job *j, json_t *old)
+{
+	json_auto_t *words = start_side(j, old, old_side(j), old_options(j, j->other.s).s);
 	struct owner_code code = owner_code_of_server(words);
-	cluster_stop_search(j);
+	json_t *subscriptions = subscriptions_read(words);
+	cluster_stop_servers(j);
 	owner_code_refuse(&code);
+	refuse_copying(subscriptions);
 	json_decref(code.found);
 	json_object_set_new(
 		old, "no_statistics", json_boolean(code.in_statistics && j->u.to >= 18));
+	return subscriptions;
+}
+
+/* This changes only catalogs, none of which is linked to the old cluster. data_complete() syncs
+ * them, and pack_write() fails unless the server has stopped cleanly. */
+static void carry_subscriptions(const struct job *j, const json_t *old, const json_t *subscriptions)
+{
+	if (j->u.from >= 17 || json_array_size(subscriptions) == 0)
+		return;
+	json_auto_t *words = start_side(j, old, new_side(j), "-c fsync=off");
+	subscriptions_write(words, subscriptions);
+	cluster_stop_servers(j);
 }
 
 void step_run(struct job *j)
@@ -376,9 +424,12 @@ void step_run(struct job *j)
 		fail("could not set PGOPTIONS: %m");
 	struct old_files *files = pack_list_old(j);
 	int64_t began_ms = clock_boot_ms();
-	search_stopped_cluster(j, old);
+	json_auto_t *subscriptions = search_stopped_cluster(j, old);
 	if (!pg_upgrade(j, old, j->other.s, false, &why))
 		fail("pg_upgrade failed: %s", buf_str(&why));
+	carry_subscriptions(j, old, subscriptions);
+	json_object_set_new(
+		j->response, "no_subscriptions", json_boolean(json_array_size(subscriptions) == 0));
 	json_object_set_new(j->response, "upgrade_ms", json_integer(clock_boot_ms() - began_ms));
 	pack_write(j, files);
 	data_complete(j);

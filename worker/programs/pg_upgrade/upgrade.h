@@ -35,11 +35,15 @@ void cluster_create(const struct job *j, const json_t *old, const char *dir, con
 enum verdict { VERDICT_GOOD, VERDICT_BAD, VERDICT_NO_LOGIN };
 enum verdict cluster_check(
 	const struct job *j, const json_t *old, const char *dir, struct buf *why);
-void cluster_stop_search(
-	const struct job *j); /* stops the old server, if step_run has it running */
+void cluster_stop_servers(const struct job *j); /* those that step_run has running */
 void step_prepare(struct job *j);
 void step_run(struct job *j);
 void step_result(struct job *j);
+
+/* subscriptions.c */
+json_t *subscriptions_read(const json_t *words);
+struct path subscriptions_obstacle(const json_t *subscriptions); /* "" = they can be upgraded */
+void subscriptions_write(const json_t *words, const json_t *subscriptions);
 
 /* pack.c, unpack.c */
 struct old_files;
