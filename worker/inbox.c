@@ -205,10 +205,17 @@ static void on_settings_restored(const char *text, size_t len, void *arg)
 	config_take_restored(&w->config, text, len);
 }
 
+static void on_hold_workers(void *arg)
+{
+	struct worker *w = arg;
+	config_hold_workers(&w->config);
+}
+
 static const struct server_events server_events = { .probed = on_probed,
 	.task_taken = on_task_taken,
 	.restarted = on_restarted,
 	.set_aside = on_set_aside,
+	.hold_workers = on_hold_workers,
 	.settings_restored = on_settings_restored };
 
 /* ---- the configuration ---- */

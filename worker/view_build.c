@@ -12,6 +12,7 @@
 #include "worker/server/health/collation.h"
 #include "worker/server/health/receiver_check.h"
 #include "worker/server/health/repair.h"
+#include "worker/server/held_work.h"
 #include "worker/server/installed.h"
 #include "worker/server/health/service_checks.h"
 #include "worker/server/observe.h"
@@ -134,6 +135,7 @@ static void fill(struct worker *w, struct ha_view *v)
 	memcpy(v->name, w->g.welcome.name, sizeof(v->name));
 	v->set = &w->g.set;
 	view_store(&w->store, v);
+	held_work_follow(srv);
 	v->pg_upgrade = *pgu_facts_peek(srv);
 	v->restore = *restore_facts_peek(srv);
 	view_pg(srv, v);

@@ -30,6 +30,7 @@ void pgu_decode(const json_t *value, struct pg_upgrade *out)
 		.keep_extensions = json_is_true(json_object_get(value, "keep_extensions")),
 		.terminate_transactions =
 			json_is_true(json_object_get(value, "terminate_transactions")),
+		.no_subscriptions = json_is_true(json_object_get(value, "no_subscriptions")),
 		.analyzed = json_is_true(json_object_get(value, "analyzed")) };
 	for (enum pgu_phase phase = PGU_NONE; phase < PGU_PHASE_COUNT; phase++) {
 		if (str_eq(json_path_str(value, "phase"), pgu_phase_word(phase)))
@@ -62,7 +63,7 @@ json_t *pgu_encode(const struct pg_upgrade *u)
 	for (unsigned i = 0; i < PGU_EARLIER_MAX && u->earlier_ids[i][0] != '\0'; i++)
 		json_array_append_new(earlier, json_string(u->earlier_ids[i]));
 	return json_pack(
-		"{s:I,s:s,s:i,s:i,s:s,s:s,s:s,s:s,s:s,s:s,s:s,s:I,s:I,s:I,s:b,s:b,s:b,s:s,s:o}",
+		"{s:I,s:s,s:i,s:i,s:s,s:s,s:s,s:s,s:s,s:s,s:s,s:I,s:I,s:I,s:b,s:b,s:b,s:s,s:o,s:b}",
 		"id", (json_int_t)u->id, "phase", pgu_phase_word(u->phase), "from", u->from, "to",
 		u->to, "leader", u->leader, "keep", u->keep, "old_bin_dir", u->old_bin_dir,
 		"new_bin_dir", u->new_bin_dir, "old_system_id", u->old_system_id, "new_system_id",
@@ -70,7 +71,7 @@ json_t *pgu_encode(const struct pg_upgrade *u)
 		"timeout_ms", (json_int_t)u->timeout_ms, "upgrade_ms", (json_int_t)u->upgrade_ms,
 		"terminate_transactions", u->terminate_transactions, "keep_extensions",
 		u->keep_extensions, "analyzed", u->analyzed, "reason", u->reason,
-		"earlier_system_ids", earlier);
+		"earlier_system_ids", earlier, "no_subscriptions", u->no_subscriptions);
 }
 
 void pgu_decode_part(const json_t *field, struct member *out)

@@ -47,6 +47,7 @@ struct pg_upgrade {
 	bool terminate_transactions; /* that are too long for the pause of the poolers */
 	bool keep_extensions;	     /* at their versions */
 	bool analyzed;
+	bool no_subscriptions;	     /* in the old version; false also if that is not known */
 	char reason[PGU_TEXT_BYTES]; /* why it was aborted, or why ANALYZE failed */
 };
 
@@ -93,6 +94,7 @@ struct pgu_facts {
 	/* The results of PGU_STEP_RUN. */
 	char new_system_id[32];
 	int64_t upgrade_ms;
+	bool no_subscriptions;
 	struct op_steps steps;
 };
 

@@ -14,6 +14,7 @@
 #include "common/status/catalogue.h"
 #include "ctl/backup/backup.h"
 #include "ctl/follow.h"
+#include "ctl/held_work.h"
 #include "ctl/terminal/interrupt.h"
 #include "ctl/operations.h"
 
@@ -410,6 +411,10 @@ static void restore(struct run *r)
 		print_loss(r);
 		printf(UNLOGGED_NOTE);
 		backup_print_consumers(r->c, members(r), false);
+		held_work_print_subscriptions(r->c, member_find(&r->v, r->r.member),
+			str_eq(target, "latest") && !r->r.timeline_fixed
+				? " unless the primary stops cleanly"
+				: "");
 		if (r->r.data_id != 0)
 			printf("--undo will then go back to the present data. The data from before "
 			       "the restore of %s is reached with --to latest --timeline %lld.\n",
@@ -453,6 +458,7 @@ static bool agrees_to_undo(const struct run *r, const char *member)
 	       "EVERY TRANSACTION committed since that restore WILL BE LOST.\n" UNLOGGED_NOTE,
 		member, backup_time(r->r.data_id / 1000 * 1000000).s);
 	backup_print_consumers(r->c, members(r), true);
+	held_work_print_subscriptions(r->c, member_find(&r->v, member), "");
 	return follow_agrees(&r->f, "Disconnect all clients, and go back to that data?");
 }
 

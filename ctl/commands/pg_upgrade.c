@@ -12,6 +12,7 @@
 #include "common/ext/json.h"
 #include "ctl/ctl.h"
 #include "ctl/follow.h"
+#include "ctl/held_work.h"
 #include "ctl/operations.h"
 #include "ctl/sites/other_site.h"
 #include "ctl/pg_upgrade_leader.h"
@@ -393,6 +394,10 @@ static void print_loss(const struct run *r)
 	       "LOST.\nAll other members will replace their data with a base backup of %s.\n",
 		r->u.keep, (int)r->u.from, since, since + strlen(since) - strlen("+00:00"),
 		(int)r->u.to, r->u.keep);
+	printf("All unlogged tables will be empty.\n");
+	if (!r->u.no_subscriptions)
+		printf("Subscriptions WILL BE DETACHED from their slots, because they could skip "
+		       "rows; " HELD_WORK_CURE ".\n");
 }
 
 /* Only the leader's own response shows that it is not gone. */

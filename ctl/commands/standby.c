@@ -3,12 +3,15 @@
 #include <string.h>
 
 #include "common/config/quantity.h"
+#include "common/config/load/dynamic.h"
 #include "common/core/clock.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
 #include "common/model/defaults.h"
+#include "common/model/held_work.h"
 #include "common/model/site.h"
 #include "ctl/ctl.h"
+#include "ctl/held_work.h"
 #include "ctl/operations.h"
 #include "ctl/sites/other_site.h"
 #include "ctl/sites/role_change_loss.h"
@@ -28,6 +31,7 @@ struct role_change {
 	json_t *other_site;	/* its report; owned, and NULL without a second site */
 	json_t *members_before; /* owned */
 	enum site_verdict verdict;
+	struct site_work work;
 	int64_t leaderless_ms; /* since when the cluster has no leader; 0 = it has one */
 };
 
@@ -109,6 +113,10 @@ static void send_patch(const struct role_change *r, const struct view *v, json_t
 	if (r->verdict == SITE_LOST)
 		(void)json_object_set_new(body, "minimum_timeline",
 			json_integer(timeline_after_lost_site(v, r->other_site)));
+	/* After a drill, the hold must not detach the subscriptions at the next exchange. */
+	if (r->demote &&
+		dynamic_bool(json_object_get(v->config, "postgresql"), HOLD_WORKERS_KEY, false))
+		(void)json_object_set_new(body, "postgresql", json_pack("{s:n}", HOLD_WORKERS_KEY));
 	if (json_is_integer(json_object_get(r->other_site, "next_promotion")))
 		(void)json_object_set(
 			body, SITE_PROMOTION_KEY, json_object_get(r->other_site, "next_promotion"));
@@ -305,6 +313,15 @@ static void fail_if_superseded(struct role_change *r, const struct view *v, int6
 			member_str(r->other_site, "name"), r->c->prog);
 }
 
+/* The other site may have been lost, or have returned, while the prompt was open. */
+static void hold_work(struct role_change *r, const struct view *v)
+{
+	if (!r->demote && r->verdict != r->work.verdict)
+		r->work = held_work_announce(r->c, v, r->verdict);
+	if (r->work.any)
+		held_work_before_promotion(r->c, v);
+}
+
 static void change_role(struct role_change *r, const struct args *a, json_t *standby)
 {
 	struct view v;
@@ -321,6 +338,8 @@ static void change_role(struct role_change *r, const struct args *a, json_t *sta
 	members_print(&v, TABLE_PRETTY, false, false);
 	check_other_site(r, &v);
 	role_change_print_loss(r->c, &v, r->demote, r->verdict == SITE_HANDS_OVER);
+	if (!r->demote)
+		r->work = held_work_announce(r->c, &v, r->verdict);
 	if (!r->demote)
 		printf("If no member wins the leader race within ttl, this command fails over to "
 		       "the member with the most WAL.\n");
@@ -341,6 +360,7 @@ static void change_role(struct role_change *r, const struct args *a, json_t *sta
 	if (v.leader[0] == '\0' ||
 		json_object_size(json_object_get(v.config, "standby_cluster")) > 0)
 		r->members_before = json_incref(json_object_get(v.doc, "members"));
+	hold_work(r, &v);
 	send_patch(r, &v, standby);
 	/* A stop or a promotion is awaited without a bound, as in Patroni. */
 	int64_t at_us = clock_monotonic_us();
@@ -356,6 +376,8 @@ static void change_role(struct role_change *r, const struct args *a, json_t *sta
 		if (!done)
 			watch_sleep(1, &at_us);
 	}
+	if (r->work.any)
+		held_work_after_promotion(r->c, &v, r->work);
 	members_print(&v, TABLE_PRETTY, false, false);
 	source_done(&v);
 	json_decref(r->other_site);

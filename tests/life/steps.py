@@ -439,7 +439,8 @@ class Life(clocks.Clocks, mistakes.Mistakes, durability.Durability):
     def init_from_backup(self, host: Host, stanza: str, major: int, names_stanza: bool) -> None:
         """A user may not remember the stanza or the version. The command then has to find them, or to name them."""
         site = self.site
-        words = ["pgregent", "init", "--no-start", "--from-backup", site.repository.option(host), *site.address_options()]
+        words = ["pgregent", "init", "--no-start", "--from-backup", site.repository.option(host), "--backup", site.repository.option(host),
+                 *site.address_options()]
         programs = ["--bin-dir", commands.programs_of(major)]
         if not names_stanza:
             if (command := host.type(*words, *programs)).ok:

@@ -373,6 +373,8 @@ static void take_dynamic(struct config *cf)
 	const struct cluster *c = cf->store->c;
 	bool members_changed = all_pgregent(cf) != cf->all_pgregent;
 	bootstrap_published(&cf->server->pg, cluster_init_valid(c));
+	if (first_hold_is_due(&cf->first_hold, cf->store))
+		return;
 	if (c->config_valid && (c->config_version != cf->dynamic_version ||
 				       c->epoch != cf->dynamic_epoch || !cf->dynamic_from_store)) {
 		json_t *doc = json_read_str(c->config_json);
@@ -445,6 +447,12 @@ void config_take_restored(struct config *cf, const char *text, size_t len)
 	cf->cache_dirty = true;
 	log_warning("not restored: the original's dynamic configuration, because the DCS has one "
 		    "for this scope already");
+}
+
+void config_hold_workers(struct config *cf)
+{
+	adopt_document(cf, first_hold_begin(&cf->first_hold, cf->dynamic));
+	(void)first_hold_is_due(&cf->first_hold, cf->store);
 }
 
 void config_load_cache(struct config *cf)

@@ -5,6 +5,7 @@
 #include "common/config/load/local.h"
 #include "worker/config/adoption.h"
 #include "worker/config/findings.h"
+#include "worker/config/first_hold.h"
 #include "worker/postgres/operations/write_file.h"
 #include "worker/server/server.h"
 
@@ -36,6 +37,7 @@ struct config {
 	/* There is no such file, and it is not written before PostgreSQL has run (X195). */
 	bool never_managed;
 	struct adoption adoption;
+	struct first_hold first_hold;
 	uint64_t found_generation; /* of the postmaster whose address was looked for */
 	bool all_pgregent;
 	bool loud; /* what is wrong with the settings is told, next time */
@@ -67,8 +69,9 @@ void config_reload(struct config *cf);	     /* SIGHUP, POST /reload */
 void config_take_dynamic(struct config *cf); /* after a snapshot: C.config may have changed */
 void config_load_cache(struct config *cf);   /* once, when there are files */
 void config_take_restored(struct config *cf, const char *text, size_t len);
-void config_pg_changed(struct config *cf); /* its role or state */
-void config_send_api(struct config *cf);   /* its settings */
+void config_hold_workers(struct config *cf); /* see first_hold.h */
+void config_pg_changed(struct config *cf);   /* its role or state */
+void config_send_api(struct config *cf);     /* its settings */
 
 /* overrides.c: the keys below postgresql that c overrides, as a list for each source. */
 json_t *config_overrides(const struct local_config *c);

@@ -129,6 +129,8 @@ void detect_backup(struct explain *ex)
 	bool primary = backup_is_primary(ex->server);
 	char text[80];
 	detect_foreign_wal(cs, b, primary);
+	if (b->set.hold && ex->server->probe.facts.valid && !ex->server->probe.facts.in_recovery)
+		condition_holds(cs, CONDITION_BACKUPS_HELD, .count = 0);
 	if (!backup_configured(ex->server) && !backup_scripted(ex->server)) {
 		const struct member *leader = cluster_leader_peek(ex->store->c);
 		if (!primary && leader != NULL && leader->last_backup_s != 0)

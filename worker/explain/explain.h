@@ -191,6 +191,8 @@ void restore_changes(struct explain *ex, const struct cluster *c, bool first);
 void detect_site_follows(struct explain *ex);
 bool detect_remote_replaced(struct explain *ex); /* true: it is why this standby gets no WAL */
 json_t *site_replication_describe(const struct explain *ex);
+void detect_held_work(struct explain *ex, const json_t *work);
+json_t *held_work_describe(const struct explain *ex);
 void detect_backup(struct explain *ex);
 void detect_verification(struct explain *ex);
 /* The state of a PostgreSQL from which the agent has no facts. */

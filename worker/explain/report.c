@@ -252,6 +252,7 @@ static json_t *report_without_slots(const struct explain *ex)
 	vitals_report_failure(ex, json_object_get(out, "service_checks"));
 	vip_check_report(ex->vip_check, json_object_get(out, "service_checks"));
 	json_object_set_new(out, "start_check", start_check_describe(ex));
+	json_object_set_new(out, "background_work", held_work_describe(ex));
 	json_object_set_new(out, "etcd_nodes", etcd_nodes_describe(ex->etcd_nodes));
 	json_object_set_new(out, "site_replication", site_replication_describe(ex));
 	json_object_set_new(out, "pooler", pooler_describe(ex->server->pooler));

@@ -5,6 +5,7 @@
 #include "common/core/clock.h"
 #include "common/ext/json.h"
 #include "common/model/commit_module.h"
+#include "common/model/held_work.h"
 #include "worker/explain/explain.h"
 #include "worker/server/backup/archive_queue.h"
 #include "worker/server/backup/expiry.h"
@@ -59,6 +60,13 @@ static const char query[] =
 	" SELECT 'its upstream server', last_msg_send_time - last_msg_receipt_time"
 	" FROM pg_catalog.pg_stat_get_wal_receiver()) c"
 	" WHERE lead > '" CLOCK_SKEW_MAX "' LIMIT 1),"
+	"'background_work', pg_catalog.json_build_object('held', " WORKERS_HELD_SQL ","
+	" 'libraries', " WORKER_LIBRARIES_SQL ", 'detached', (SELECT pg_catalog.count(*)"
+	" FROM pg_catalog.pg_subscription WHERE subslotname IS NULL),"
+	" 'subscriptions', (SELECT COALESCE(pg_catalog.json_agg(s), '[]') FROM ("
+	"SELECT subname AS name, datname AS database, subslotname AS slot FROM "
+	"pg_catalog.pg_subscription"
+	" JOIN pg_catalog.pg_database d ON d.oid = subdbid ORDER BY 3 NULLS FIRST, 1 LIMIT 20) s)),"
 	"'archive_rival', " BACKUP_RIVAL_SQL ","
 	"'archive', (SELECT pg_catalog.json_build_object("
 	"'mode', pg_catalog.current_setting('archive_mode'), 'count', archived_count,"
@@ -297,6 +305,7 @@ void detect_vitals(struct explain *ex)
 			.setting = json_path_str(sample, "setting.place"),
 			.reason = json_path_str(sample, "setting.error"));
 	ex->vitals.watched = cs->holds != holds_before;
+	detect_held_work(ex, json_object_get(sample, "background_work"));
 	if (json_path_str(sample, "unsafe") != NULL)
 		condition_holds(
 			cs, CONDITION_NOT_CRASH_SAFE, .setting = json_path_str(sample, "unsafe"));

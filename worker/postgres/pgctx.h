@@ -112,7 +112,8 @@ struct pgctx {
 	 * has decided, write_files.c keeps what postgresql.conf has. */
 	bool standby_slots_known;
 	char standby_slots[LIMIT_STANDBY_SLOTS];
-	bool restore_suspended; /* a standby gets no restore_command (X108) */
+	bool holds_subscriptions; /* the next start has no workers for them */
+	bool restore_suspended;	  /* a standby gets no restore_command (X108) */
 	/* restart pending: name -> {old_value, new_value}; owned, may be NULL */
 	json_t *pending_restart;
 	/* Settings that the server's program refuses: name -> {value as text, note}; NULL = not

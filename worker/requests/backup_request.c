@@ -87,7 +87,11 @@ static void ask(struct requests *rq, uint64_t id, const char *step, const struct
 static bool has_section(struct requests *rq, uint64_t id)
 {
 	if (!backup_configured(rq->server))
-		refuse(rq, id, 409, "its configuration has no section backup");
+		refuse(rq, id, 409,
+			rq->server->backup != NULL && rq->server->backup->set.hold
+				? "backup.hold keeps it out of the repository: see pgregentctl "
+				  "status"
+				: "its configuration has no section backup");
 	return backup_configured(rq->server);
 }
 

@@ -121,4 +121,5 @@ void errand_init(struct server *srv)
 {
 	pgc_init(&srv->checkpoint, &srv->g->loop, "checkpoint");
 	pgc_init(&srv->restartpoint, &srv->g->loop, "restartpoint");
+	pgc_init(&srv->detach.conn, &srv->g->loop, "subscriptions");
 }

@@ -25,6 +25,8 @@ struct server_events {
 	/* Passes on the patroni.dynamic.json that a bootstrap restored from the backup
 	 * repository. */
 	void (*settings_restored)(const char *text, size_t len, void *arg);
+	/* Sets postgresql.hold_workers in the first dynamic configuration. */
+	void (*hold_workers)(void *arg);
 };
 
 /* State of the hang detection for the leader's PostgreSQL (health/hang.c). */
@@ -204,6 +206,11 @@ struct server {
 	struct pgc checkpoint;
 	struct pgc restartpoint; /* shows that a standby's checkpointer has read its settings */
 	int64_t restartpoint_asked_ms;
+	struct detach { /* held_work.c */
+		struct pgc conn;
+		bool due;
+		uint64_t asked_generation, done_generation; /* of the postmaster; 0 = none */
+	} detach;
 	bool poke_due; /* errand_poke_wal() found the connection busy and must be retried */
 
 	/* watchdog_orders.c */

@@ -6,6 +6,7 @@
 #include "common/config/params.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
+#include "common/model/held_work.h"
 
 #define NAMES_MAX 4096
 /* A cluster of pgregent init has such rules for its members, who have no password. */
@@ -103,6 +104,7 @@ static void drop_foreign(json_t *dynamic, json_t *omitted)
 		"parameters_replica", "parameters_standby_leader" };
 	AUTO(buf) names = BUF_INIT(NAMES_MAX);
 	json_t *postgresql = json_object_get(dynamic, "postgresql");
+	json_object_del(postgresql, HOLD_WORKERS_KEY);
 	drop(dynamic, "", (const char *[]){ "pause", "standby_cluster", "site_promotion", NULL },
 		&names);
 	omit(omitted, &names, "the new cluster starts with a primary, and not paused");

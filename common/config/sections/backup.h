@@ -30,7 +30,8 @@ struct backup_settings {
 	struct backup_repository source; /* of bootstrap_from */
 	int64_t interval_s, full_interval_s, start_s, max_age_s, timeout_s, fetch_timeout_s;
 	struct retention retention;
-	int64_t verify_interval_s;		 /* 0 = no automatic verification */
+	int64_t verify_interval_s; /* 0 = no automatic verification */
+	bool hold;
 	int64_t source_timeline, source_version; /* 0 = not given */
 	enum settings_choice source_settings;
 	char source_target[64];

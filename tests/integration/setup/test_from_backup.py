@@ -128,9 +128,35 @@ def test_all_machines_are_lost(work, repository):
             cursor.execute("SELECT n FROM t")
             assert cursor.fetchall() == [(1,)]
 
+        # It could be a staging copy, so it writes nothing into the repository until the user says so.
+        wait_until(lambda: "condition=backups_held" in first.run("pgregentctl", "status").stdout, 60, "status names the hold", every=0.5)
+        assert "pgregent set backup.hold=false" in first.run("pgregentctl", "status").stdout
+        assert "backup.hold" in first.run("pgregentctl", "backup", "now").stderr
+        segment = first.sql("SELECT pg_walfile_name(pg_switch_wal())")
+        wait_until(lambda: first.sql("SELECT last_archived_wal FROM pg_stat_archiver") >= segment, 60, "no WAL piles up")
+        assert os.listdir(repository + "/archive") == os.listdir(repository + "/backup") == ["main"]
+        second.ok("pgregent", "set", "backup.hold=false")
+        wait_for_a_backup(first)
+        assert "backups_held" not in first.run("pgregentctl", "status").stdout
+
         # The node that joined archives into the new cluster's stanza when it leads.
         assert "bootstrap_from" not in second.read(CONFIG) and "repo: secret" not in first.logged() + second.logged()
         first.ok("pgregentctl", "switchover", "--candidate", second.name, "--force")
         timeline = second.sql("SELECT left(pg_walfile_name(pg_switch_wal()), 8)")
         wait_until(lambda: glob.glob(f"{repository}/archive/main-2*/*/{timeline}*/*"), 60, "the new leader archives")
         assert files_of(repository, "main") == before
+
+
+def test_a_staging_copy_gets_a_repository_of_its_own(work, repository):
+    os.mkdir(own := work + "/own")
+    give_to_pg_user(own)
+    with machines_on_bridge(work, 2) as (original, copy):
+        original.init_cluster("--backup", repository)
+        wait_for_a_backup(original)
+        copy.init_cluster("--from-backup", repository)
+        assert "pgregent set --backup DIRECTORY" in copy.printed()
+        wait_until(lambda: "condition=backups_held" in copy.run("pgregentctl", "status").stdout, 180, copy.logged, every=0.5)
+        said = copy.ok("pgregent", "set", "--backup", own)
+        assert "new-repository" not in said and "restart" not in said, said
+        wait_for_a_backup(copy)
+        assert os.listdir(repository + "/archive") == ["main"] and len(os.listdir(own + "/archive")) == 1

@@ -101,6 +101,7 @@ def test_settings_rules_and_authority_come_back(work, repository):
             assert cursor.fetchall() == [(1,)]
         with pytest.raises(psycopg2.OperationalError, match="no pg_hba.conf entry"):
             connect([new], user="outsider")
+        new.ok("pgregent", "set", "backup.hold=false")
         wait_until(lambda: glob.glob(repository + "/backup/main-2*/backup.info"), 120, "the new stanza")
         new.power_off()
 

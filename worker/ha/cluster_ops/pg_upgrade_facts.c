@@ -38,6 +38,7 @@ bool pgu_next_value(const struct pg_upgrade *now, const struct pgu_facts *f,
 	if (decides) {
 		memcpy(out->new_system_id, f->new_system_id, sizeof(out->new_system_id));
 		out->upgrade_ms = f->upgrade_ms;
+		out->no_subscriptions = f->no_subscriptions;
 	}
 	return decides || out->phase == PGU_REVERTED || out->phase == PGU_FINISHED;
 }

@@ -414,6 +414,8 @@ enum err_code params_compute(const json_t *pg, const struct params_env *e, json_
 	ok = ok && apply_ssn(set, e) && apply_wal_level(set, e->major) &&
 	     apply_wal_keep(set, e->major) && apply_slot_budget(set, e) &&
 	     apply_max_locks(set, e->major) && apply_citus(set, e) && apply_commit_module(set, e);
+	ok = ok &&
+	     (!e->hold_workers || params_set_new(set, "max_worker_processes", json_integer(0)));
 	if (ok)
 		drop_newer(set, e->major);
 	ok = ok && make_absolute(set, "hba_file", e->config_dir) &&

@@ -42,6 +42,7 @@ struct params_env {
 	int64_t slot_wal_budget_mb; /* the most for max_slot_wal_keep_size; 0 = no budget */
 	const char *standby_slots;  /* managed synchronized_standby_slots; NULL = not managed */
 	bool protect_commits;
+	bool hold_workers;
 	bool citus;
 	const char *citus_host; /* host of the local connection */
 };

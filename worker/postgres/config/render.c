@@ -229,6 +229,7 @@ static void params_env_of(
 	if (str_format(overlay, len, "parameters_%s", role_suffix(role)))
 		env->overlay = overlay;
 	env->protect_commits = p->set->protect_commits;
+	env->hold_workers = render_holds_workers(p);
 	env->citus = p->set->citus;
 	env->citus_host = p->local_host[0] != '\0' ? p->local_host : NULL;
 	env->hot_standby_feedback = p->hot_standby_feedback;
@@ -568,9 +569,15 @@ enum err_code render_postmaster(struct pgctx *p, enum pg_role role,
 	if (rc == ERR_OK && render_hides(p) &&
 		!params_set_new(params, "hot_standby", json_string("off")))
 		rc = err_set(err, ERR_NOMEM, 0, "command line");
+	/* Only a hot standby needs the max_worker_processes of the server that wrote its WAL. */
+	if (rc == ERR_OK && custom_bootstrap(p) && render_holds_workers(p) &&
+		(render_hides(p) || custom_recovery(p) == NULL) &&
+		!params_set_new(params, "max_worker_processes", json_integer(0)))
+		rc = err_set(err, ERR_NOMEM, 0, "command line");
 	if (rc == ERR_OK)
 		argv_postmaster(&argv, program, p->data_dir, conf, params);
 	host_cmd_take(cmd, &argv);
+	render_add_holds(p, params, cmd);
 	json_decref(params);
 	json_decref(recovery);
 	json_decref(diff);

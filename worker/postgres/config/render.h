@@ -67,3 +67,8 @@ void render_pending_sql(struct buf *out);
 /* Has the server read its files within this time? */
 bool render_loaded(const PGresult *res, int64_t since_ms);
 void render_take_pending(struct pgctx *p, const PGresult *res);
+
+/* held_workers.c */
+bool render_holds_workers(const struct pgctx *p);
+void render_add_holds(const struct pgctx *p, const json_t *params, struct host_cmd *postmaster);
+void render_log_detached(const PGresult *res); /* of DETACH_SUBSCRIPTIONS_SQL */

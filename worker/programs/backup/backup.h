@@ -209,6 +209,8 @@ int64_t stop_before_gap(const struct repo *r, const struct lineage *l, uint64_t 
 /* To the private server, as the superuser. Check PQstatus. */
 PGconn *inspect_log_in(const struct job *j, int major, const char *database);
 PGconn *inspect_log_in_anywhere(const struct job *j, int major);
+/* While the private server is open, so before the data has had a server with workers. */
+void inspect_detach_subscriptions(const struct job *j);
 void inspect_copy(const struct replay *p, struct buf *out_faults); /* in sentences */
 
 /* replay.c */

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "common/ext/sql.h"
+#include "common/model/held_work.h"
 #include "worker/programs/backup/wal_reader.h"
 
 /* Of commits after the target. DROP DATABASE lasts as long as an immediate checkpoint. */
@@ -134,5 +135,18 @@ void inspect_copy(const struct replay *p, struct buf *out_faults)
 	} else {
 		buf_addf(out_faults, "the superuser cannot log in: %s", PQerrorMessage(conn));
 	}
+	PQfinish(conn);
+}
+
+void inspect_detach_subscriptions(const struct job *j)
+{
+	PGconn *conn = inspect_log_in_anywhere(j, postgres_major(j));
+	if (PQstatus(conn) != CONNECTION_OK)
+		fail("the restored data is damaged: the superuser cannot log in: %s",
+			PQerrorMessage(conn));
+	PGresult *rows = sql_run(conn, DETACH_SUBSCRIPTIONS_SQL("true"), WAIT_FOREVER);
+	if (PQresultStatus(rows) != PGRES_TUPLES_OK)
+		fail("could not detach the subscriptions: %s", PQerrorMessage(conn));
+	PQclear(rows);
 	PQfinish(conn);
 }

@@ -98,7 +98,7 @@ void step_bootstrap(struct job *j)
 	struct path dir = path_of("%s/" OUTSIDE_PREFIX "new", j->data.s);
 	struct repo own, repo;
 	int major = postgres_major(j);
-	if (repo_open(j, "own", "", 0, &own))
+	if (request_text(j, "own.config")[0] != '\0' && repo_open(j, "own", "", 0, &own))
 		fail("the stanza \"%s\", into which the new cluster would archive, is in use: set "
 		     "another backup.stanza",
 			own.stanza);

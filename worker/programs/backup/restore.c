@@ -336,6 +336,16 @@ void restore_promote(const struct repo *r, struct replay *p)
 	unqueue_foreign_wal(p->dir, p->timeline);
 }
 
+/* Whether the replay includes the shutdown checkpoint of the last primary, and so all that its
+ * subscriptions have confirmed. check_latest_reached() fails the restore if it ends earlier. */
+static bool loses_nothing(const struct job *j, const struct replay *p)
+{
+	struct pg_control old = data_control(j->data.s);
+	return p->more_wal != NULL && old.valid && old.state == PG_DB_SHUTDOWNED &&
+	       old.checkpoint_tli == p->timeline &&
+	       request_number(j, "taken_timeline") <= p->timeline;
+}
+
 /* The target latest includes what was written during the preparation, archived or not. */
 static void extend_to_latest(
 	const struct repo *repo, const struct restore *r, struct replay *p, struct path *wal)
@@ -408,6 +418,8 @@ static int64_t promote_copy(const struct repo *repo, const struct restore *r, js
 		plan_check_tablespaces(repo, r->backup);
 	if (str_eq(r->target, "latest"))
 		extend_to_latest(repo, r, &replay, &wal);
+	if (!loses_nothing(repo->j, &replay))
+		replay.while_open = inspect_detach_subscriptions;
 	json_object_set_new(note, RESTORE_FIELD_PROMOTING, json_true());
 	write_note(repo->j, note);
 	restore_promote(repo, &replay);
@@ -450,7 +462,10 @@ static void promote_old_data(const struct job *j, const struct restore *r, json_
 	struct repo repo;
 	struct path dir = dir_of(j, note);
 	struct pg_control k = data_control(dir.s);
-	struct replay replay = { .repo = &repo, .dir = dir.s, .timeline = pg_control_timeline(&k) };
+	struct replay replay = { .repo = &repo,
+		.dir = dir.s,
+		.timeline = pg_control_timeline(&k),
+		.while_open = inspect_detach_subscriptions };
 	repo_need(j, &repo);
 	promote_above(&repo, &replay, r->data_timeline - 1);
 	json_object_del(note, RESTORE_FIELD_PROMOTE_LATER);

@@ -212,6 +212,8 @@ static void prepare_databases(const struct job *j)
 	forget_left_out(conn);
 	roll_back_prepared(conn);
 	PQfinish(conn);
+	/* DROP SUBSCRIPTION in the copy would drop the slot that the cluster reads. */
+	inspect_detach_subscriptions(j);
 }
 
 static void restore_and_recover(void)

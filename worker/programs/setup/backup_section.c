@@ -210,6 +210,7 @@ enum err_code backup_section_make(struct setup *s, struct err *err)
 	if (s->backup == NULL) {
 		s->backup = json_deep_copy(original);
 		json_object_del(s->backup, "stanza");
+		json_object_set_new(s->backup, "hold", json_true());
 	}
 	if (json_path_text(s->backup, "stanza") == NULL)
 		json_object_set_new(

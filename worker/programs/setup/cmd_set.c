@@ -93,6 +93,7 @@ static enum err_code take_backup(const struct setup *s, json_t *settings, struct
 			json_pack("{s:s,s:O*}", "verify_interval", "7d", "stanza",
 				json_path(settings, "removed.backup.stanza")));
 	json_object_del(settings, "removed");
+	json_object_del(json_object_get(settings, "backup"), "hold");
 	json_patch(json_object_get(settings, "backup"), section);
 	return ERR_OK;
 }
@@ -154,7 +155,8 @@ static bool changes_place(const json_t *before, const json_t *after)
 	const json_t *was = json_path(before, "backup"), *now = json_path(after, "backup");
 	was = was != NULL ? was : json_path(before, "removed.backup");
 	was = was != NULL ? was : json_path(after, "replaced.backup");
-	return was != NULL && now != NULL &&
+	/* A cluster whose backups were held has no stanza that it could lose. */
+	return was != NULL && now != NULL && !json_truthy(json_object_get(was, "hold")) &&
 	       (!str_eq(json_path_or_empty(was, "repository"),
 			json_path_or_empty(now, "repository")) ||
 		       !str_eq(json_path_or_empty(was, "stanza"),

@@ -191,6 +191,18 @@ static void print_lost_link(const json_t *saved)
 	}
 }
 
+static void print_held(const struct setup *s)
+{
+	printf("Held, because the original may still run; pgregentctl status names what applies:\n"
+	       "  - subscriptions are detached from their slots, and must be created again\n"
+	       "  - pg_cron and other background workers; to release them, run pgregentctl "
+	       "edit-config -s postgresql.hold_workers=null, and pgregentctl restart --rolling "
+	       "--all\n");
+	if (json_is_true(json_object_get(s->backup, "hold")))
+		printf("  - BACKUPS; to archive into the original's repository, run pgregent set "
+		       "backup.hold=false, and for another one pgregent set --backup DIRECTORY\n");
+}
+
 void original_print(const struct setup *s)
 {
 	const json_t *saved = json_object_get(s->original, "settings");
@@ -207,6 +219,7 @@ void original_print(const struct setup *s)
 	bool same_authority = authority_is_original(s);
 	if (same_authority)
 		printf("It keeps the original's postgres-ca.crt.\n");
+	print_held(s);
 	printf("Not restored:\n");
 	if (str_eq(json_path_str(s->backup, "bootstrap_from.to"), "latest"))
 		printf("  - commits that were not archived; the last WAL file is of %s\n",

@@ -95,6 +95,15 @@ static void add_settings(struct server *srv, json_t *pg)
 	json_object_set_new(pg, REPOSITORY_METHOD, method(srv, "clone"));
 }
 
+/* A change of archive_mode would need a restart when the backups begin. */
+static void discard_archive(json_t *pg)
+{
+	json_t *parameters = own_map(pg, "parameters");
+	if (!params_set_new(parameters, "archive_mode", json_string("on")) ||
+		!params_set_new(parameters, "archive_command", json_string("true")))
+		log_error("could not apply the section backup: out of memory");
+}
+
 void backup_configure(struct server *srv, json_t *postgresql)
 {
 	struct backup *b = srv->backup;
@@ -104,6 +113,10 @@ void backup_configure(struct server *srv, json_t *postgresql)
 		return;
 	/* If the section `backup` is invalid, keep its old settings. The reload logs the error. */
 	if (backup_settings_read(srv->g->tree, &set, &err) == ERR_OK) {
+		if (set.hold) {
+			json_decref(set.own.options);
+			set.own.options = NULL;
+		}
 		backup_repository_changes(srv, &set.own);
 		backup_settings_done(&b->set);
 		b->set = set;
@@ -115,6 +128,8 @@ void backup_configure(struct server *srv, json_t *postgresql)
 	b->rival = backup_configured(srv) ? backup_rival_setting(postgresql) : NULL;
 	if (backup_configured(srv) && b->rival == NULL)
 		add_settings(srv, postgresql);
+	else if (b->set.hold && backup_rival_setting(postgresql) == NULL)
+		discard_archive(postgresql);
 	if (b->set.source.options == NULL)
 		return;
 	b->bootstrap = json_copy(json_object_get(srv->g->tree, "bootstrap"));
@@ -124,7 +139,7 @@ void backup_configure(struct server *srv, json_t *postgresql)
 
 const json_t *backup_bootstrap_peek(const struct server *srv)
 {
-	return backup_configured(srv) && srv->backup->bootstrap != NULL
+	return srv->backup != NULL && srv->backup->bootstrap != NULL
 		       ? srv->backup->bootstrap
 		       : json_object_get(srv->g->tree, "bootstrap");
 }
@@ -256,7 +271,7 @@ static bool write_settings(struct server *srv)
 void backup_write_files(struct server *srv)
 {
 	struct backup *b = srv->backup;
-	if (!backup_configured(srv))
+	if (b == NULL || (!backup_configured(srv) && b->set.source.options == NULL))
 		return;
 	json_auto_t *request = request_of(srv);
 	AUTO_FREE char *text = request != NULL ? json_compact(request) : NULL;

@@ -73,6 +73,17 @@ static void on_kept_file_changed(struct host *h, const struct host_reply *r, voi
 		log_warning("could not write or remove " PGU_KEPT_FILE ": %s", r->text);
 }
 
+/* The new version has moved the publishers' slots on. The kept replica's subscriptions must not
+ * start from their old positions, so it keeps PGU_KEPT_FILE until they are detached. A standby
+ * cluster gets its subscriptions from the cluster that it follows. */
+bool pgu_holds_subscriptions(struct server *srv, bool detached)
+{
+	const struct pg_upgrade *u = pgu_peek(srv->store->c);
+	return u != NULL && (u->phase == PGU_REVERTING || u->phase == PGU_REVERTED) &&
+	       !u->no_subscriptions && str_eq(u->keep, srv->pg.name) &&
+	       srv->pg_upgrade->facts.kept_id == u->id && !srv->g->set.standby_cluster && !detached;
+}
+
 /* Marks the kept replica's data directory with PGU_KEPT_FILE, so that the replica stays stopped
  * even if the DCS loses /pg_upgrade. Removes the file when the upgrade is reverted. */
 static void update_kept_file(struct pgu *pgu, const struct pg_upgrade *u)
@@ -87,7 +98,8 @@ static void update_kept_file(struct pgu *pgu, const struct pg_upgrade *u)
 		int n = snprintf(tail + sizeof(PGU_KEPT_FILE), 24, "%" PRId64 "\n", u->id);
 		host_files(&srv->host, FILES_WRITE_ATOMIC, 0, 0, 0, 0, tail,
 			sizeof(PGU_KEPT_FILE) + (size_t)n, FILES_MS, on_kept_file_changed, pgu);
-	} else if (u != NULL && u->phase == PGU_REVERTED && u->id == pgu->facts.kept_id) {
+	} else if (u != NULL && u->phase == PGU_REVERTED && u->id == pgu->facts.kept_id &&
+		   !srv->pg.holds_subscriptions) {
 		host_files(&srv->host, FILES_REMOVE, 0, 0, 0, 0, PGU_KEPT_FILE,
 			sizeof(PGU_KEPT_FILE), FILES_MS, on_kept_file_changed, pgu);
 	}

@@ -36,6 +36,8 @@ void pgu_files_new(struct server *srv);	 /* call when pgregent-files connects */
 /* Call after each look at the data directory. If a file of pgu_files_new() could not be read,
  * returns false and reads the files again. */
 bool pgu_files_known(struct server *srv);
+/* `detached`: the running server has no attached subscription any more. */
+bool pgu_holds_subscriptions(struct server *srv, bool detached);
 void pgu_snapshot(struct server *srv);			    /* call for each new cluster snapshot */
 const struct pgu_facts *pgu_facts_peek(struct server *srv); /* call before each HA cycle */
 void pgu_set_phase(struct server *srv, const struct ha_action *a);

@@ -66,6 +66,7 @@ static void job_ended(struct op_driver *d, unsigned step, json_t *doc)
 	if (step == PGU_STEP_RUN) {
 		str_copy_or_empty(f->new_system_id, sizeof(f->new_system_id), id);
 		f->upgrade_ms = json_path_int(doc, "upgrade_ms");
+		f->no_subscriptions = json_is_true(json_object_get(doc, "no_subscriptions"));
 	}
 	/* After an upgrade, the leader runs ANALYZE unless /pg_upgrade records it as finished.
 	 * Record even a failed run, except if PostgreSQL no longer responds: the leader may be

@@ -259,6 +259,12 @@ static void settings_restored(const char *text, size_t len, void *arg)
 	srv->up->settings_restored(text, len, srv->arg);
 }
 
+static void hold_workers(void *arg)
+{
+	struct server *srv = arg;
+	srv->up->hold_workers(srv->arg);
+}
+
 static int64_t lease_until(void *arg)
 {
 	struct server *srv = arg;
@@ -532,6 +538,7 @@ void task_start(struct server *srv, const struct task_order *o)
 		break;
 	case TASK_POST_BOOTSTRAP:
 		srv->tasks->post = (struct seq_post_bootstrap){ .p = &srv->pg,
+			.hold_workers = hold_workers,
 			.lease_until = lease_until,
 			.overdue_lease_until = overdue_lease_until,
 			.arg = srv };

@@ -555,21 +555,34 @@ static void seq_own_step(struct co *co)
 	CO_END(co);
 }
 
+static void begin_post_bootstrap(struct seq_post_bootstrap *s)
+{
+	s->own.p = s->p;
+	s->own.lease_until = s->lease_until;
+	s->own.overdue_lease_until = s->overdue_lease_until;
+	s->own.arg = s->arg;
+	s->hold =
+		(struct seq_hold_copy){ .p = s->p, .hold_workers = s->hold_workers, .arg = s->arg };
+	if (json_object_get(s->p->bootstrap, "users") != NULL)
+		log_error("bootstrap.users is not supported any more: nothing is created; use "
+			  "post_bootstrap");
+}
+
 void seq_post_bootstrap_step(struct co *co)
 {
 	struct seq_post_bootstrap *s = (struct seq_post_bootstrap *)co;
 	struct pgctx *p = s->p;
 	CO_BEGIN(co);
-	s->own.p = p;
-	s->own.lease_until = s->lease_until;
-	s->own.overdue_lease_until = s->overdue_lease_until;
-	s->own.arg = s->arg;
-	if (json_object_get(p->bootstrap, "users") != NULL)
-		log_error("bootstrap.users is not supported any more: nothing is created; use "
-			  "post_bootstrap");
+	begin_post_bootstrap(s);
 	if (!p->found) {
 		s->own.u.found = (struct seq_found){ .p = p };
 		co_call(co, &s->own.u.found.co, seq_found_step);
+		CO_WAIT(co);
+		if (!co->ok)
+			CO_RETURN(co, false, "%s", co->note);
+	}
+	if (p->custom_bootstrap && render_holds_workers(p)) {
+		co_call(co, &s->hold.co, seq_hold_copy_step);
 		CO_WAIT(co);
 		if (!co->ok)
 			CO_RETURN(co, false, "%s", co->note);
@@ -604,7 +617,7 @@ void seq_post_bootstrap_step(struct co *co)
 			CO_RETURN(co, false, "%s", co->note);
 	}
 	s->custom = p->custom_bootstrap;
-	s->own.hidden = render_hides(p);
+	s->own.hidden = render_hides(p) || render_holds_workers(p);
 	p->recalled = false;
 	pgctx_set_bootstrapping(p, false);
 	take_recovery(p, NULL);

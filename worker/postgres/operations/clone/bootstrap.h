@@ -37,7 +37,7 @@ struct seq_own {
 	int64_t (*lease_until)(void *arg);
 	int64_t (*overdue_lease_until)(void *arg);
 	void *arg;
-	bool hidden; /* it was started with hot_standby off */
+	bool hidden; /* it was started with hot_standby off, or with its workers held */
 	unsigned file;
 	union {
 		struct seq_found found;
@@ -48,14 +48,25 @@ struct seq_own {
 	} u;
 };
 
+/* Detaches the subscriptions of a copy, and keeps its workers held if it may have any. */
+struct seq_hold_copy {
+	struct co co;
+	struct pgctx *p;
+	void (*hold_workers)(void *arg);
+	void *arg;
+};
+void seq_hold_copy_step(struct co *co);
+
 /* Roles, scripts, grants after the first start. */
 struct seq_post_bootstrap {
 	struct co co;
 	struct pgctx *p;
 	int64_t (*lease_until)(void *arg);
 	int64_t (*overdue_lease_until)(void *arg); /* See struct seq_renewal. */
+	void (*hold_workers)(void *arg);
 	void *arg;
 	/* private */
+	struct seq_hold_copy hold;
 	unsigned user;
 	bool custom;
 	struct seq_citus_bootstrap citus;
