@@ -144,7 +144,8 @@ users='get(pw|gr)[a-z_]*'
 for b in build/release build/san; do
 	check_calls "$resolve|pthread_create|fopen" $b/pgregent
 	check_calls "$run|$resolve|$users" $b/pgregent-deadman $b/pgregent-vip $b/pgregent-heartbeat
-	check_calls "f?exec(v|l)[a-z]*|posix_spawnp?|connect|$resolve" $b/pgregent-files
+	# With --basebackup, that program replaces its own process with pg_basebackup.
+	check_calls "posix_spawnp?|connect|$resolve" $b/pgregent-files
 	check_calls "$run|$resolve|connect" $b/pgregent-api
 	# The worker's program also serves --validate-config, --generate-config and --deliver, which end by themselves.
 	mapfile -t objects < <(find $b/worker $b/common -name '*.o' 2>/dev/null |
@@ -158,8 +159,8 @@ only_in() { # what to use instead, regex of calls, regex of the files that may h
 		bad=$((bad + 1))
 	done < <(tests/run/source-files.sh 'api/*.c' 'common/*.c' 'ctl/*.c' 'worker/*.c' | grep -vE "$3" | xargs grep -nE "\b($2)")
 }
-# The exceptions replace their own process with pgregent, pgregent-store or psql.
-only_in common/core/child.h '(posix_spawnp?|f?exec[vl][pe]*)\(' 'core/child\.c|setup/(main|service)\.c|etcd/node\.c|sql/psql\.c'
+# The exceptions replace their own process with pgregent, pgregent-store, pg_basebackup or psql.
+only_in common/core/child.h '(posix_spawnp?|f?exec[vl][pe]*)\(' 'core/child\.c|setup/(main|service)\.c|etcd/node\.c|files/basebackup\.c|sql/psql\.c'
 only_in common/core/wait.h '(nanosleep|u?sleep)\(|poll\(NULL' 'core/(wait|loop|killtree|last_fence)\.c'
 # The exceptions are event loops, or look at a descriptor without waiting.
 only_in common/core/wait.h '(p?poll|p?select)\(' 'core/(wait|loop|ipc/supervised|ipc/ipc_helpers)\.c|files/logwriter\.c|base/link\.c|health/address_check\.c'

@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "common/core/clock.h"
+#include "common/core/ipc/files_msgs.h"
 #include "common/status/eligibility.h"
 #include "common/status/server_version.h"
 #include "worker/explain/explain.h"
@@ -18,6 +19,9 @@
  * in any language. */
 static enum entry_id entry_of_fault(const struct ha_repair *r)
 {
+	if (strstr(r->reason, FILES_NOT_MOUNTED) != NULL ||
+		strstr(r->obstacle, FILES_NOT_MOUNTED) != NULL)
+		return CONDITION_DISK_NOT_MOUNTED;
 	switch (r->fault) {
 	case FAULT_WAL_REMOVED: return CONDITION_WAL_REMOVED;
 	case FAULT_START: return CONDITION_START_FAILS;
@@ -185,7 +189,8 @@ static bool detect_agent_waits(struct explain *ex)
 		srv->task != TASK_NONE && clock_boot_ms() - srv->task_since_ms > RETRY_WORKS_MS;
 	if (srv->failure.task == TASK_NONE || srv->probe.facts.valid || works)
 		return false;
-	condition_holds(&ex->conditions, CONDITION_OPERATION_FAILS,
+	bool unmounted = strstr(srv->failure.reason, FILES_NOT_MOUNTED) != NULL;
+	condition_holds(&ex->conditions, unmounted ? CONDITION_DISK_NOT_MOUNTED : CONDITION_OPERATION_FAILS,
 		.operation = task_label(srv->failure.task), .reason = srv->failure.reason);
 	return true;
 }

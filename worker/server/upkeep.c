@@ -243,8 +243,8 @@ void upkeep_clear_own_wal(struct server *srv)
 
 void upkeep_mark_failed(struct server *srv)
 {
-	host_files(&srv->host, FILES_MARK, 0, 0, 0, PG_MARK_BOOTSTRAP, NULL, 0, 30000,
-		on_mark_written, srv);
+	host_files(&srv->host, FILES_MARK, 0, 0, FILES_DIR_DISPOSABLE, PG_MARK_BOOTSTRAP, NULL, 0,
+		30000, on_mark_written, srv);
 }
 
 static void on_set_aside(struct host *h, const struct host_reply *r, void *arg)
@@ -269,7 +269,8 @@ void upkeep_set_aside(struct server *srv)
 		return;
 	}
 	srv->upkeep->setting_aside = true;
-	host_files(&srv->host, FILES_RENAME_FAILED, 0, 0, 0, 0, NULL, 0, 60000, on_set_aside, srv);
+	host_files(&srv->host, FILES_RENAME_FAILED, 0, 0, FILES_DIR_DISPOSABLE, 0, NULL, 0, 60000,
+		on_set_aside, srv);
 }
 
 bool upkeep_setting_aside(const struct server *srv)

@@ -13,7 +13,8 @@
 
 enum files_op {
 	FILES_NONE = 0,
-	/* Answer: struct pg_files (common/model/pgstate.h), as it is in memory. */
+	/* Answer: struct pg_files (common/model/pgstate.h), as it is in memory. value = a
+	 * token for the directory (worker/programs/files/dir_identity.h); 0 before 0.5.0. */
 	FILES_PROBE,
 	/* Owner and mode as PostgreSQL wants them (own user, 0700 or 0750). REFUSED: what is wrong.
 	 * value = mode, or -1 when the directory does not exist. */
@@ -55,7 +56,7 @@ enum files_op {
 	/* S. Remove what is in the data directory, in the targets of its WAL and tablespace links,
 	 * and the directory itself where that is allowed. What cannot be removed is renamed as by
 	 * FILES_RENAME_FAILED; value 1 = that was done. REFUSED while a process of PostgreSQL runs
-	 * in it. */
+	 * in it. max_bytes: FILES_DIR_DISPOSABLE. */
 	FILES_REMOVE_DATA_DIR,
 	/* S. Rename the data directory and those link targets to <name>.failed, replacing older
 	   ones. REFUSED as above. */
@@ -81,7 +82,9 @@ enum files_op {
 	/* name: <name>.ready becomes <name>.done. */
 	FILES_ARCHIVE_DONE,
 	/* arg = enum pg_mark (common/model/pgstate.h): remember, over every death, what is being
-	 * done with the data directory; PG_MARK_NONE: nothing any more. */
+	 * done with the data directory; PG_MARK_NONE: nothing any more. max_bytes: the token of
+	 * the directory whose data may go, or FILES_DIR_DISPOSABLE; 0 = any. Unless it is 0, a disk
+	 * that is not mounted is REFUSED. mode: FILES_MARK_FOR_BASEBACKUP. value = the token. */
 	FILES_MARK,
 	/* directories...; arg = port. The lock files of the Unix sockets in them (".s.PGSQL.<port>
 	 * .lock") that a postmaster of our data directory left when it was killed: PostgreSQL takes
@@ -103,7 +106,8 @@ enum files_op {
 	 * that has other files too, a digit gives the depth of the first "pg_wal" that is empty. */
 	FILES_COPY_PLACES,
 	/* Tablespaces that were copied into a directory "pgregent.copy" of their location move up.
-	 * value = how many. */
+	 * max_bytes = the token of the directory that pg_basebackup has filled, or 0. value = how
+	 * many. */
 	FILES_SETTLE_COPY,
 	/* Answer: the directory that pg_wal leads to; nothing where it is no link, or where another
 	 * server has it, too. */
@@ -145,6 +149,11 @@ enum files_op {
 #define FILES_ARCHIVE_MAX 1024
 #define FILES_LIST_MAX	  65536 /* entries of one directory */
 #define FILES_SOCKETS_MAX 64	/* directories of sockets; PostgreSQL listens on no more */
+
+/* REFUSED unless the data directory is empty, or is marked as unfinished. */
+#define FILES_DIR_DISPOSABLE	  (-1)
+#define FILES_MARK_FOR_BASEBACKUP 1		/* the directory is created */
+#define FILES_NOT_MOUNTED	  "not mounted" /* in the reason, if that is the cause */
 
 enum files_flag {
 	FILES_F_MORE = 1u << 0, /* WRITE_ATOMIC: another piece follows */

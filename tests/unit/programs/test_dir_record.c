@@ -133,7 +133,7 @@ static void test_no_durable_place(void **state)
 	assert_int_equal(probed().mark, PG_MARK_COPYING);
 	ops.fs.runtime_dir[0] = '\0';
 	assert_int_equal(request(REQ(.op = FILES_MARK, .arg = PG_MARK_ROLES), NULL, NULL), ERR_SYS);
-	assert_non_null(strstr(err.text, "srv/pg.unfinished: Permission denied"));
+	assert_non_null(strstr(err.text, "srv/pg.unfinished-dir: Permission denied"));
 }
 
 static void test_unreadable_marker_is_not_absent(void **state)

@@ -59,6 +59,23 @@ static void test_nothing_is_overwritten(void **state)
 	assert_refused(set_aside, OLD "work/PG_VERSION=15", "is a data directory");
 }
 
+/* The disk with the copy appears after the step has begun. */
+static void discard_after_a_mount(struct job *j)
+{
+	struct path late = path_of("%s.late", j->work.s), below = path_of("%s.below", j->work.s);
+	bool moved = rename(j->work.s, late.s) == 0 && mkdir(j->work.s, 0700) == 0;
+	files_pin(j->other.s);
+	if (moved && rename(j->work.s, below.s) == 0 && rename(late.s, j->work.s) == 0 &&
+		rmdir(below.s) == 0)
+		restore_step_discard(j);
+}
+
+static void test_nothing_is_removed_from_a_disk_that_is_mounted_meanwhile(void **state)
+{
+	(void)state;
+	assert_refused(discard_after_a_mount, OLD COPY, "another directory was mounted");
+}
+
 static void test_an_abort_removes_only_the_copy(void **state)
 {
 	(void)state;
@@ -90,6 +107,7 @@ int main(void)
 		cmocka_unit_test(test_the_copy_gets_the_places_and_the_configuration_of_today),
 		cmocka_unit_test(test_the_remains_of_a_lost_data_directory_are_kept),
 		cmocka_unit_test(test_nothing_is_overwritten),
+		cmocka_unit_test(test_nothing_is_removed_from_a_disk_that_is_mounted_meanwhile),
 		cmocka_unit_test(test_an_abort_removes_only_the_copy),
 		cmocka_unit_test(test_finish_removes_only_the_old_data),
 		cmocka_unit_test(test_a_half_removed_copy_has_no_pg_control),

@@ -175,6 +175,7 @@ static void read_request(struct job *j, const char *runtime_dir)
 		fail("the request is malformed");
 	pgu_decode(json_object_get(j->request, "upgrade"), &j->u);
 	j->data = real_data_dir(request_text(j, "data_dir"));
+	files_pin(j->data.s);
 	/* j->cwd stays empty, because another step may remove the work directory at any time. */
 	j->work = path_of("%s.restore", j->data.s);
 	j->other = path_of("%s/new", j->work.s);

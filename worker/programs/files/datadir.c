@@ -12,6 +12,7 @@
 #include "common/core/log.h"
 #include "common/core/pgproc.h"
 #include "common/core/str.h"
+#include "worker/programs/files/dir_identity.h"
 #include "worker/programs/files/external_dirs.h"
 #include "worker/programs/files/pgcontrol.h"
 #include "worker/programs/files/postmaster_pid.h"
@@ -201,6 +202,7 @@ enum err_code slow_start(struct slow *s, enum slow_kind kind, const struct fs *f
 {
 	*s = (struct slow){ .kind = kind, .fs = fs, .targets = BUF_INIT(DATADIR_TARGETS_BYTES) };
 	enum err_code rc;
+	s->data_dir_token = dir_identity_token(fs->data_dir);
 	switch (kind) {
 	case SLOW_REMOVE:
 	case SLOW_SET_ASIDE: rc = start_data_dir(s, err); break;
@@ -270,6 +272,13 @@ static enum err_code sync_removal(const char *target, struct err *err)
 	return file_sync_dir_of(access(target, F_OK) == 0 ? inside : target, err);
 }
 
+/* A large target takes long to remove, and meanwhile a disk may be mounted. An open tree is not
+ * affected by that, but the next target and a rename are found by their paths. */
+static bool data_dir_replaced(const struct slow *s, struct err *err)
+{
+	return dir_identity_check(s->fs->data_dir, s->data_dir_token, err) != ERR_OK;
+}
+
 static enum tree_step slice_remove(struct slow *s, struct err *err)
 {
 	const char *part = current(s);
@@ -278,7 +287,11 @@ static enum tree_step slice_remove(struct slow *s, struct err *err)
 	const char *target = part + 1;
 	bool leftovers = s->kind != SLOW_REMOVE;
 	if (!s->walking) {
+		char identity[DIR_IDENTITY_TEXT_BYTES];
 		enum err_code rc = tree_open(&s->tree, target, TREE_REMOVE, err);
+		s->walking = rc == ERR_OK;
+		if (data_dir_replaced(s, err))
+			return TREE_FAILED;
 		if (rc == ERR_NOTFOUND) {
 			advance(s);
 			return TREE_MORE;
@@ -289,8 +302,7 @@ static enum tree_step slice_remove(struct slow *s, struct err *err)
 			fall_back(s, err);
 			return TREE_MORE;
 		}
-		log_info("remove %s", target);
-		s->walking = true;
+		log_info("remove %s %s", target, dir_identity_describe(target, identity));
 		s->tree.keep_lost = true;
 		s->tree.keep_top = leftovers && *part == PART_WAL;
 		s->tree.mine = *part == PART_WAL ? outside_is_wal : NULL;
@@ -412,6 +424,8 @@ static enum tree_step set_aside(
 {
 	const char *target = part + 1;
 	char from[LIMIT_PATH], to[LIMIT_PATH];
+	if (data_dir_replaced(s, err))
+		return TREE_FAILED;
 	if (access(target, F_OK) < 0 && errno == ENOENT) {
 		advance(s);
 		return TREE_MORE;
@@ -451,6 +465,8 @@ static enum tree_step slice_set_aside(struct slow *s, struct err *err)
 		return TREE_FAILED;
 	}
 	if (!s->walking) {
+		if (data_dir_replaced(s, err))
+			return TREE_FAILED;
 		enum err_code rc = access(part + 1, F_OK) < 0
 					   ? ERR_NOTFOUND
 					   : tree_open(&s->tree, failed, TREE_REMOVE, err);

@@ -40,6 +40,7 @@ struct slow {
 	size_t next;	    /* into targets */
 	unsigned taken;	    /* SET_ASIDE: names of the current target that hold files of others */
 	int64_t value;
+	int64_t data_dir_token; /* of dir_identity.h, when the targets were chosen */
 };
 
 /* Begin. ERR_STATE: a process of PostgreSQL runs in the data directory. rest: of LEFTOVERS, its

@@ -15,6 +15,7 @@
 #include "common/core/log.h"
 #include "common/core/str.h"
 #include "worker/programs/files/crc32c.h"
+#include "worker/programs/files/mounts.h"
 
 #define ATTRIBUTE_PREFIX "user.pgregent."
 #define ATTRIBUTE_MAX	 4096 /* ext4 stores no more than one block */
@@ -26,21 +27,6 @@ enum place { ON_DIR, BESIDE, IN_HOME, IN_RUNTIME_DIR, PLACE_COUNT };
 static int open_data_dir(const struct fs *fs)
 {
 	return open(fs->data_dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-}
-
-static bool is_mount_point(const struct fs *fs)
-{
-	struct statx sx;
-	struct stat top, above;
-	AUTO_FD dir = open_data_dir(fs);
-	if (dir < 0)
-		return false;
-	if (statx(dir, "", AT_EMPTY_PATH, 0, &sx) == 0 &&
-		(sx.stx_attributes_mask & STATX_ATTR_MOUNT_ROOT) != 0)
-		return (sx.stx_attributes & STATX_ATTR_MOUNT_ROOT) != 0;
-	/* Fallback for Linux before 5.8. It misses a bind mount within one file system. */
-	return fstat(dir, &top) == 0 && fstatat(dir, "..", &above, 0) == 0 &&
-	       top.st_dev != above.st_dev;
 }
 
 static bool lacks_attributes(const struct fs *fs)
@@ -150,7 +136,7 @@ static enum err_code drop_file(const char *path, struct err *err)
 static enum err_code store(
 	const struct fs *fs, const char *name, const char *text, enum place *out, struct err *err)
 {
-	bool mounted = is_mount_point(fs);
+	bool mounted = mounts_is_mount_point(fs->data_dir);
 	const enum place order[PLACE_COUNT] = { mounted ? ON_DIR : BESIDE,
 		mounted ? BESIDE : ON_DIR, IN_HOME, IN_RUNTIME_DIR };
 	AUTO(buf) reasons = BUF_INIT(PLACE_COUNT * (sizeof(err->text) + 2));
@@ -230,6 +216,13 @@ enum err_code dir_record_read(
 		}
 	}
 	return ERR_OK;
+}
+
+bool dir_record_is_attribute(const struct fs *fs, const char *name)
+{
+	char attribute[LIMIT_PATH];
+	return locate(fs, ON_DIR, name, attribute) &&
+	       getxattr(fs->data_dir, attribute, NULL, 0) > 0;
 }
 
 static bool is_writable(const char *dir)

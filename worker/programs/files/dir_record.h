@@ -19,5 +19,7 @@ MUST_USE enum err_code dir_record_write(
  * whether there is one. */
 MUST_USE enum err_code dir_record_read(
 	const struct fs *fs, const char *name, struct buf *out, struct err *err);
+/* Whether the directory itself carries the record, which then cannot be about another one. */
+bool dir_record_is_attribute(const struct fs *fs, const char *name);
 /* Whether this layout leaves only the runtime directory. */
 bool dir_record_lacks_durable_place(const struct fs *fs);

@@ -14,7 +14,10 @@
 #include "common/core/log.h"
 #include "common/core/pgproc.h"
 #include "common/core/str.h"
+#include "worker/programs/files/crc32c.h"
+#include "worker/programs/files/dir_identity.h"
 #include "worker/programs/files/dir_record.h"
+#include "worker/programs/files/mounts.h"
 
 #define RECORD_MAX    DATADIR_TARGETS_BYTES
 #define WAL_DEPTH_MAX 9 /* of the subdirectories pg_wal; the answer has one digit for it */
@@ -115,7 +118,8 @@ static uint64_t wal_system_id(const char *path)
 /* What outlives the data directory's files (dir_record.h):
  * - SPACES: tablespace locations and the WAL directory that a copy of ours was to fill, one a line;
  * there before the copy begins, and until one has succeeded. From then on they belong to a cluster,
- * also while its data directory looks empty, because its disk is not mounted;
+ * also while its data directory looks empty, because its disk is not mounted. Each has a
+ * second line with a hash of its path and a claim of dir_identity.h;
  * - WAL: where pg_wal led when the data directory was removed, until a copy has succeeded. */
 #define SPACES "tablespaces"
 #define WAL    "waldir"
@@ -131,6 +135,30 @@ static bool has_line(const struct buf *lines, const char *line)
 			return true;
 		p = end + 1;
 	}
+	return false;
+}
+
+#define CLAIM_KEY_BYTES 12
+
+/* The start of the line with the path's claim. */
+static const char *claim_key(const char *path, char out[static CLAIM_KEY_BYTES])
+{
+	snprintf(out, CLAIM_KEY_BYTES, "\n#%08x ", crc32c(0, path, strlen(path)));
+	return out;
+}
+
+/* Whether a copy of ours was to fill the very directory that is at this path now. An earlier
+ * release has stored no claim. */
+static bool was_ours_to_fill(const struct buf *record, const char *path)
+{
+	char key[CLAIM_KEY_BYTES];
+	if (!has_line(record, path))
+		return false;
+	const char *line = strstr(buf_str(record), claim_key(path, key));
+	if (line == NULL || dir_claim_covers(line + strlen(key), path))
+		return true;
+	log_warning(
+		"keeping the files in %s, which the unfinished base backup did not write", path);
 	return false;
 }
 
@@ -177,7 +205,7 @@ static enum err_code add_wal(struct slow *s, const char *path, const char *syste
 			"WAL directory %s has WAL of another cluster (system identifier %" PRIu64
 			", ours is %" PRIu64 "): empty it, or name another one",
 			path, found, ours);
-	if (has_line(record, path))
+	if (was_ours_to_fill(record, path))
 		slow_add(s, PART_WAL, path);
 	return ERR_OK;
 }
@@ -187,7 +215,7 @@ static void add_location(
 {
 	char path[LIMIT_PATH];
 	const char *const names[] = { version, OUTSIDE_DETOUR };
-	if (!has_line(record, location))
+	if (!was_ours_to_fill(record, location))
 		return;
 	pid_t user = outside_user(location);
 	if (user != 0) {
@@ -271,8 +299,20 @@ static char wal_state_of(const char *path)
 
 static void remember(struct buf *record, const char *path)
 {
-	if (strchr(path, '\n') == NULL && !has_line(record, path))
+	char key[CLAIM_KEY_BYTES];
+	if (strchr(path, '\n') != NULL)
+		return;
+	if (!has_line(record, path))
 		buf_addf(record, "%s\n", path);
+	char *old = record->failed ? NULL : strstr(record->data, claim_key(path, key));
+	const char *after = old != NULL ? strchr(old + 1, '\n') : NULL;
+	if (after != NULL) {
+		record->len -= (size_t)(after - old);
+		memmove(old, after, strlen(after) + 1);
+	}
+	buf_adds(record, claim_key(path, key) + 1);
+	dir_claim_format(path, record);
+	buf_adds(record, "\n");
 }
 
 /* An earlier copy may have used the subdirectory already, and a restore or an upgrade may since
@@ -302,12 +342,15 @@ enum err_code outside_places(
 		return err_set(err, ERR_INVAL, EINVAL, "WAL directory and version are expected");
 	/* What an earlier copy was to fill may still be there. */
 	AUTO(buf) record = BUF_INIT(RECORD_MAX);
-	if (dir_record_read(fs, SPACES, &record, err) != ERR_OK)
+	if (dir_record_read(fs, SPACES, &record, err) != ERR_OK ||
+		mounts_check(MOUNTS_FSTAB, wal, err) != ERR_OK)
 		return err->code;
 	char state = place_wal(wal, &record);
 	buf_add(out, &state, 1);
 	const char *location = version;
 	while ((location = ipc_tail_next(strings, len, location)) != NULL) {
+		if (mounts_check(MOUNTS_FSTAB, location, err) != ERR_OK)
+			return err->code;
 		state = state_of(location, version);
 		buf_add(out, &state, 1);
 		if (state != '!')

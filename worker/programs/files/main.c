@@ -21,6 +21,7 @@
 #include "common/core/signals.h"
 #include "common/core/str.h"
 #include "common/core/ipc/supervised.h"
+#include "worker/programs/files/basebackup.h"
 #include "worker/programs/files/datadir.h"
 #include "worker/programs/files/logwriter.h"
 #include "worker/programs/files/ops.h"
@@ -214,6 +215,8 @@ int main(int argc, char **argv)
 		return logwriter_main(argc, argv);
 	if (argc == 3 && strcmp(argv[1], "--sync") == 0)
 		return sync_main(argv[2]);
+	if (argc >= 3 && strcmp(argv[1], "--basebackup") == 0)
+		return basebackup_main(argv + 2);
 	struct stat st;
 	if (argc != 1 || fstat(SUPERVISOR_FD, &st) < 0 || !S_ISSOCK(st.st_mode)) {
 		fprintf(stderr,

@@ -13,8 +13,10 @@
 #include "common/core/ipc/ipc.h"
 #include "common/core/log.h"
 #include "common/core/str.h"
+#include "worker/programs/files/basebackup.h"
 #include "worker/programs/files/checksum_record.h"
 #include "worker/programs/files/unfinished_mark.h"
+#include "worker/programs/files/dir_identity.h"
 #include "worker/programs/files/disk_space.h"
 #include "worker/programs/files/external_dirs.h"
 #include "worker/programs/files/pgdir.h"
@@ -47,6 +49,7 @@ static enum err_code op_probe(
 {
 	(void)a;
 	struct pg_files p;
+	out->value = dir_identity_token(o->fs.data_dir);
 	enum err_code rc = probe_data_dir(&o->fs, &p, err);
 	if (rc == ERR_OK)
 		buf_add(&out->data, &p, sizeof(p));
@@ -69,7 +72,8 @@ static enum err_code op_check_data_dir(
 	struct ops *o, const struct args *a, struct ops_answer *out, struct err *err)
 {
 	(void)a;
-	return probe_check_dir(&o->fs, &out->value, err);
+	enum err_code rc = probe_check_dir(&o->fs, &out->value, err);
+	return rc == ERR_OK ? storage_check_mounted(&o->fs, err) : rc;
 }
 
 static enum err_code op_read(
@@ -356,6 +360,9 @@ static enum err_code op_slow(
 								    : SLOW_SET_ASIDE;
 	enum err_code rc = slow_start(&o->slow, kind, &o->fs, a->str[0] != NULL ? a->str[0] : "",
 		a->rest, a->rest_len, err);
+	if (rc == ERR_OK && a->req->max_bytes == FILES_DIR_DISPOSABLE &&
+		(rc = mark_check_disposable(&o->fs, FILES_DIR_DISPOSABLE, err)) != ERR_OK)
+		slow_done(&o->slow);
 	out->later = o->slow_unanswered = rc == ERR_OK;
 	return rc;
 }
@@ -403,7 +410,8 @@ static enum err_code op_archive_done(
 static enum err_code op_mark(
 	struct ops *o, const struct args *a, struct ops_answer *out, struct err *err)
 {
-	(void)out;
+	if (mark_check_allowed(&o->fs, a->req->arg, a->req->max_bytes, err) != ERR_OK)
+		return err->code;
 	/* Only a data directory without a mark is started, so one that is replaced may be broken.
 	 */
 	enum err_code rc = rewind_dirs_move_back(o->fs.data_dir, err);
@@ -411,7 +419,10 @@ static enum err_code op_mark(
 		return rc;
 	if (rc != ERR_OK)
 		log_warning("%s", err->text);
-	rc = mark_set(&o->fs, a->req->arg, err);
+	rc = a->req->mode == FILES_MARK_FOR_BASEBACKUP
+		     ? mark_set_for_basebackup(&o->fs, a->req->arg, err)
+		     : mark_set(&o->fs, a->req->arg, err);
+	out->value = dir_identity_token(o->fs.data_dir);
 	bool replaces = a->req->arg == PG_MARK_REPLACING || a->req->arg == PG_MARK_COPYING;
 	return rc == ERR_OK && replaces ? checksum_record_write(&o->fs, "", err) : rc;
 }
@@ -438,7 +449,10 @@ static enum err_code op_places(
 static enum err_code op_settle(
 	struct ops *o, const struct args *a, struct ops_answer *out, struct err *err)
 {
-	(void)a;
+	if (dir_identity_check(o->fs.data_dir, a->req->max_bytes, err) != ERR_OK)
+		return err->code;
+	if (a->req->max_bytes != 0)
+		basebackup_adopt_mode(o->fs.data_dir);
 	return outside_settle(&o->fs, &out->value, err);
 }
 

@@ -94,6 +94,7 @@ static void read_request(struct job *j, const struct step *step, const char *tex
 		fail("the request names no upgrade");
 	const char *data = request_text(j, "data_dir");
 	j->data = path_of("%s", realpath(data, real) != NULL ? real : data);
+	files_pin(j->data.s);
 	j->cwd = j->work = path_of("%s.pg_upgrade", j->data.s);
 	j->other = path_of("%s/new", j->work.s);
 	j->sockets = path_of("%s/upg", request_text(j, "runtime_dir"));

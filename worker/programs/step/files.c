@@ -3,15 +3,28 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <fts.h>
+#include <libgen.h>
 #include <string.h>
 #include <unistd.h>
 
+#include "worker/programs/files/dir_identity.h"
 #include "worker/programs/files/fs.h"
 #include "worker/programs/files/tree.h"
 #include "worker/programs/files/sync_data.h"
 #include "worker/programs/step/step.h"
 
 #define REMOVE_SLICE 4096
+
+/* The parent of the data directory, which also has the operation's own directory. */
+static struct path pinned;
+static int64_t pinned_token;
+
+void files_pin(const char *data_dir)
+{
+	struct path parent = path_of("%s", data_dir);
+	pinned = path_of("%s", dirname(parent.s));
+	pinned_token = files_exist(pinned.s) ? dir_identity_token(pinned.s) : 0;
+}
 
 void files_walk(const char *root, const char *below, visit_fn fn, void *arg)
 {
@@ -104,6 +117,8 @@ void files_remove(const char *path)
 	static struct tree tree; /* large */
 	struct err err = ERR_INIT;
 	enum tree_step step = TREE_MORE;
+	if (dir_identity_check(pinned.s, pinned_token, &err) != ERR_OK)
+		fail_for_now("not removing %s: %s", path, err.text);
 	if (file_remove(path, &err) == ERR_OK)
 		return;
 	if (err.sys_errno != EISDIR && err.sys_errno != EPERM)

@@ -91,7 +91,10 @@ bool files_exist(const char *path);
 bool files_read(const char *path, struct buf *out);
 void files_read_end(const char *path, struct buf *out); /* reads as much of the tail as fits */
 void files_write(const char *path, const char *text);	/* durably */
-void files_remove(const char *path);			/* a file or a tree */
+/* From now on files_remove() ends the step if a disk was mounted above this data directory, because
+ * the step has examined other files. */
+void files_pin(const char *data_dir);
+void files_remove(const char *path); /* a file or a tree */
 void files_make_dir(const char *path, mode_t mode);
 void files_sync(const char *path);
 void files_sync_dir_of(const char *path);

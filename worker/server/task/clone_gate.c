@@ -2,9 +2,11 @@
 #include "worker/server/task/clone_gate.h"
 
 #include "common/core/clock.h"
+#include "common/core/ipc/files_msgs.h"
 #include "worker/server/rebuild.h"
 
 #define LOOK_AGAIN_MS 200
+#define PROBE_MS      30000
 
 static enum irreversible_step step_of(const struct ha_task_args *a)
 {
@@ -75,6 +77,15 @@ void clone_gate_step(struct co *co)
 	struct pgctx *p = &g->srv->pg;
 	struct err err = ERR_INIT;
 	CO_BEGIN(co);
+	g->clone->dir_token = FILES_DIR_DISPOSABLE;
+	/* The evidence is about this directory, and not about one that takes its path later. */
+	if (g->step != IRREVERSIBLE_CLONE) {
+		co_files(co, FILES_PROBE, 0, 0, 0, NULL, 0, PROBE_MS);
+		CO_WAIT(co);
+		if (!co->ok)
+			CO_RETURN(co, false, "the data is kept: %s", co->note);
+		g->clone->dir_token = co->value;
+	}
 	if (g->rebuilds) {
 		rebuild_ask_source(g->srv, co, &g->identify, &g->clone->source);
 		CO_WAIT(co);

@@ -36,6 +36,11 @@ void mark_data_dir(struct co *co, enum pg_mark mark)
 	co_files(co, FILES_MARK, 0, 0, mark, NULL, 0, FILES_MS);
 }
 
+void mark_examined_dir(struct co *co, enum pg_mark mark, int64_t dir_token)
+{
+	co_files(co, FILES_MARK, 0, dir_token, mark, NULL, 0, FILES_MS);
+}
+
 bool bootstrap_may_set_aside(const struct pgctx *p, const char *why, struct err *err)
 {
 	struct evidence e = { 0 };
@@ -232,12 +237,13 @@ void seq_bootstrap_step(struct co *co)
 			CO_RETURN(co, false, "%s", err.text);
 		log_warning("renaming the data directory of an interrupted bootstrap to %s.failed",
 			p->data_dir);
-		co_files(co, FILES_RENAME_FAILED, 0, 0, 0, NULL, 0, SET_ASIDE_MS);
+		co_files(
+			co, FILES_RENAME_FAILED, 0, FILES_DIR_DISPOSABLE, 0, NULL, 0, SET_ASIDE_MS);
 		CO_WAIT(co);
 		if (!co->ok)
 			CO_RETURN(co, false, "could not rename the data directory: %s", co->note);
 	}
-	mark_data_dir(co, PG_MARK_BOOTSTRAP);
+	mark_examined_dir(co, PG_MARK_BOOTSTRAP, FILES_DIR_DISPOSABLE);
 	CO_WAIT(co);
 	if (!co->ok)
 		CO_RETURN(co, false, "could not mark the bootstrap as in progress: %s", co->note);

@@ -85,6 +85,9 @@ MUST_USE bool bootstrap_may_set_aside(const struct pgctx *p, const char *why, st
 /* Remember what is being done with the data directory (enum pg_mark): durable when it is answered.
  */
 void mark_data_dir(struct co *co, enum pg_mark mark);
+/* The same before data is changed or removed. It fails if the directory has other data than the one
+ * that was examined. dir_token is that of FILES_PROBE, or FILES_DIR_DISPOSABLE. */
+void mark_examined_dir(struct co *co, enum pg_mark mark, int64_t dir_token);
 /* Writes the files of the data directory to disk on all their volumes. A marker may call them
  * complete only afterwards, because a script, or a program with --no-sync, has not done so. */
 void sync_data_files(struct co *co, const struct pgctx *p);
@@ -122,6 +125,7 @@ struct seq_clone {
 	int64_t restore_id;	 /* for RESTORE_MARK_FILE; 0 = the cluster was never restored */
 	enum pg_role role;
 	enum pg_mark mark; /* of the directory while it is filled */
+	int64_t dir_token; /* for mark_examined_dir() */
 	/* True if the source has left the cluster, so that a retry is pointless. May be NULL. */
 	bool (*source_left)(const struct pg_target *source, void *arg);
 	/* True while /sync names this member and the leader has an address. May be NULL. */
@@ -129,6 +133,7 @@ struct seq_clone {
 	void *arg;
 	/* private */
 	int64_t sync_until_ms;
+	int64_t filled_token; /* of the directory that pg_basebackup fills; 0 = none */
 	size_t method;
 	int attempt;
 	bool use_basebackup, keep_data;

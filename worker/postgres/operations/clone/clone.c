@@ -17,6 +17,7 @@
 #include "worker/postgres/operations/source_timeouts.h"
 #include "worker/postgres/config/passfile.h"
 #include "worker/postgres/config/render.h"
+#include "worker/postgres/config/syncfs.h"
 
 #define FILES_MS	    30000
 #define REMOVE_MS	    (24 * 3600 * 1000LL) /* a large directory on a slow disk */
@@ -105,13 +106,16 @@ static void write_passfile(struct seq_clone *s)
 		co_files(&s->co, FILES_WRITE_ATOMIC, 0600, 0, 0, tail.data, tail.len, FILES_MS);
 }
 
-/* The program, then what was found out about places, then the options of the configuration: of two
- * mappings of one location the first counts. */
-static void add_places(struct argv *argv, const struct seq_clone *s)
+/* The launcher (worker/programs/files/basebackup.h) and the program, then what was found out about
+ * places, then the options of the configuration: of two mappings of one location the first counts.
+ */
+static void add_places(struct argv *argv, const struct seq_clone *s, const char *launcher)
 {
 	struct argv all = ARGV_INIT;
 	const struct buf *found = &s->places.mappings, *rest = &argv->bytes;
 	const char *p = ipc_tail_next(rest->data, rest->len, NULL), *more = NULL;
+	argv_add(&all, launcher);
+	argv_add(&all, "--basebackup");
 	if (p != NULL)
 		argv_add(&all, p);
 	while ((more = ipc_tail_next(found->data, found->len, more)) != NULL)
@@ -140,16 +144,17 @@ static void run_basebackup(struct seq_clone *s)
 	AUTO(host_cmd) cmd = HOST_CMD_INIT;
 	struct argv argv = ARGV_INIT;
 	AUTO(buf) notes = BUF_INIT(LIMIT_CONNINFO);
-	char program[LIMIT_PATH];
+	char launcher[LIMIT_PATH] = "", program[LIMIT_PATH];
 	AUTO(buf) dsn = BUF_INIT(LIMIT_CONNINFO * 2);
 	buf_adds(&dsn, s->connstring);
 	source_timeouts_add(s->p, "replication", s->major, &dsn);
-	bool ok = pgctx_program(s->p, "pg_basebackup", program, sizeof(program));
+	bool ok = syncfs_program(launcher, sizeof(launcher)) &&
+		  pgctx_program(s->p, "pg_basebackup", program, sizeof(program));
 	if (ok)
 		argv_basebackup(&argv, program, s->p->data_dir, buf_str(&dsn),
 			json_object_get(s->p->pg, "basebackup"), s->major * 10000, &notes);
 	render_log_notes(&notes);
-	add_places(&argv, s);
+	add_places(&argv, s, launcher);
 	host_cmd_take(&cmd, &argv);
 	passfile_give(s->p, "replication", &cmd);
 	if (ok)
@@ -191,7 +196,13 @@ static void mark_as_restored(struct seq_clone *s)
 
 static void remove_data(struct co *co)
 {
-	co_files(co, FILES_REMOVE_DATA_DIR, 0, 0, 0, NULL, 0, REMOVE_MS);
+	co_files(co, FILES_REMOVE_DATA_DIR, 0, FILES_DIR_DISPOSABLE, 0, NULL, 0, REMOVE_MS);
+}
+
+static void mark_for_method(struct seq_clone *s)
+{
+	co_files(&s->co, FILES_MARK, s->use_basebackup ? FILES_MARK_FOR_BASEBACKUP : 0,
+		FILES_DIR_DISPOSABLE, s->mark, NULL, 0, FILES_MS);
 }
 
 static void prepare_places(struct seq_clone *s)
@@ -309,10 +320,13 @@ void seq_clone_step(struct co *co)
 			}
 			/* While it is removed, or restored over what is there, pg_control may look
 			 * whole. */
-			mark_data_dir(co, PG_MARK_REPLACING);
+			mark_examined_dir(co, PG_MARK_REPLACING, s->dir_token);
 			CO_WAIT(co);
 			if (!co->ok)
 				goto unmarked;
+			/* A later attempt may remove only what this one leaves. */
+			s->dir_token = FILES_DIR_DISPOSABLE;
+			s->filled_token = 0;
 			if (!s->keep_data) {
 				remove_data(co);
 				CO_WAIT(co);
@@ -324,10 +338,11 @@ void seq_clone_step(struct co *co)
 						break;
 					continue;
 				}
-				mark_data_dir(co, s->mark);
+				mark_for_method(s);
 				CO_WAIT(co);
 				if (!co->ok && !co->cancelled)
 					goto unmarked;
+				s->filled_token = s->use_basebackup ? co->value : 0;
 			}
 			if (co->cancelled)
 				break;
@@ -389,14 +404,14 @@ void seq_clone_step(struct co *co)
 unmarked:
 	pgctx_set_error(p, co->note);
 	pgctx_set_state(p, PG_STATE_STOPPED);
-	CO_RETURN(co, false, "could not mark the clone as in progress: %s", p->last_error);
+	CO_RETURN(co, false, "could not prepare the data directory: %s", p->last_error);
 copied:
 	pgctx_set_error(p, "");
 	sync_data_files(co, p);
 	CO_WAIT(co);
 	if (!co->ok)
 		CO_RETURN(co, false, "could not sync the cloned files: %s", co->note);
-	co_files(co, FILES_SETTLE_COPY, 0, 0, 0, NULL, 0, FILES_MS);
+	co_files(co, FILES_SETTLE_COPY, 0, s->filled_token, 0, NULL, 0, FILES_MS);
 	CO_WAIT(co);
 	if (!co->ok && co->sys_errno != ENOSYS)
 		CO_RETURN(co, false, "could not finish the cloned tablespaces: %s", co->note);

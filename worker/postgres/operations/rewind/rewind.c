@@ -207,7 +207,7 @@ static void prepare_directory_step(struct co *co)
 	struct seq_rewind *s = rewind_of(co);
 	CO_BEGIN(co);
 	s->marked = s->check.local.control.files.mark == PG_MARK_REWIND;
-	mark_data_dir(co, PG_MARK_REWIND);
+	mark_examined_dir(co, PG_MARK_REWIND, s->check.local.control.dir_token);
 	CO_WAIT(co);
 	if (!co->ok) {
 		snprintf(s->failure, sizeof(s->failure),
@@ -331,13 +331,13 @@ static void failed_step(struct co *co)
 		if (!co->ok || co->cancelled || !removal_permitted(s, &err))
 			CO_RETURN(
 				co, false, "the data directory is kept: %s%s", co->note, err.text);
-		mark_data_dir(co, PG_MARK_REPLACING);
+		mark_examined_dir(co, PG_MARK_REPLACING, s->check.local.control.dir_token);
 		CO_WAIT(co);
 		if (!co->ok)
 			CO_RETURN(co, false, "could not mark the removal as in progress: %s",
 				co->note);
 		log_warning("pg_rewind failed: removing the data directory, as configured");
-		co_files(co, FILES_REMOVE_DATA_DIR, 0, 0, 0, NULL, 0, REMOVE_MS);
+		co_files(co, FILES_REMOVE_DATA_DIR, 0, FILES_DIR_DISPOSABLE, 0, NULL, 0, REMOVE_MS);
 		CO_WAIT(co);
 		if (co->ok) {
 			mark_data_dir(co, PG_MARK_NONE);

@@ -112,6 +112,7 @@ void seq_control_read_step(struct co *co)
 	if (!co->ok || co->data.len != sizeof(s->files))
 		CO_RETURN(co, false, "%s", co->note);
 	memcpy(&s->files, co->data.data, sizeof(s->files));
+	s->dir_token = co->value;
 	if (control_job_due(&s->files)) {
 		run(s);
 		CO_WAIT(co);

@@ -8,6 +8,7 @@ struct seq_control {
 	struct co co;
 	struct pgctx *p;
 	struct pg_files files; /* as files answered; its control is filled in */
+	int64_t dir_token;     /* of the directory that was read; see FILES_PROBE */
 };
 static inline bool control_job_due(const struct pg_files *f)
 {
