@@ -287,7 +287,7 @@ void restore_copy_back(struct ctl *c, const struct args *a, struct view *v)
 	struct run r = { .leader = NULL };
 	operations_ask(v, CMD_CREATE_APP, NULL);
 	r.leader = login_await_leader(c, source_scope_of(c, a), v);
-	login_read(c, &r.login);
+	login_read(c, v, &r.login);
 	r.copy = copy_login_open(c, v, args_value(a, "member"), args_value(a, "database"));
 	root_forget_environment();
 	find_table(&r, args_value(a, "copy-back"));

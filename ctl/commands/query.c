@@ -24,6 +24,7 @@ struct query {
 	struct view v;
 	const char *member, *role, *user, *database, *password;
 	char *sql;
+	struct login node;
 	struct login *login; /* NULL = the options and libpq's environment decide */
 };
 
@@ -194,6 +195,8 @@ static PGconn *connect_to(const struct ctl *c, const struct query *q, const json
 {
 	AUTO(buf) options = BUF_INIT(SHIELD_OPTIONS_BYTES);
 	PGconn *conn = open_with(q, m, NULL);
+	if (PQstatus(conn) == CONNECTION_OK && q->login == NULL && !c->as_patronictl)
+		login_check_server(&q->node, m, conn);
 	if (PQstatus(conn) != CONNECTION_OK || (c->as_patronictl && q->login == NULL) ||
 		!shield_options(conn, NULL, &options))
 		return conn;
@@ -273,13 +276,12 @@ static bool query_once(
 /* The superuser of a cluster of init has no password, but the node's certificate. */
 static void choose_login(const struct ctl *c, struct query *q)
 {
-	static struct login login;
 	const char *user = q->user != NULL ? q->user : getenv("PGUSER");
-	login_read(c, &login);
-	if (!login_is_of_init(&login) || q->password != NULL ||
-		(user != NULL && !str_eq(user, login_superuser(&login))))
+	login_read(c, &q->v, &q->node);
+	if (!login_is_of_init(&q->node) || q->password != NULL ||
+		(user != NULL && !str_eq(user, login_superuser(&q->node))))
 		return;
-	q->login = &login;
+	q->login = &q->node;
 }
 
 void cmd_query(struct ctl *c, const struct args *a)

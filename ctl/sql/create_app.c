@@ -266,7 +266,7 @@ void cmd_create_app(struct ctl *c, const struct args *a)
 	operations_ask(&v, c->command, NULL);
 	const json_t *leader = login_await_leader(c, scope, &v);
 	json_auto_t *connection = connect_describe(c, scope);
-	login_read(c, &login);
+	login_read(c, &v, &login);
 	r.conn = login_require(&login, leader, login_database(&login), "pgregentctl", APP_OPTIONS);
 	json_auto_t *authority = read_authority(&login);
 	plan(&r, args_has(a, "new-password"));

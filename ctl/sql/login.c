@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/random.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "common/core/str.h"
@@ -14,9 +15,10 @@
 #define LEADER_WAIT_MS 30000
 #define LEADER_POLL_MS 250
 
-void login_read(const struct ctl *c, struct login *out)
+void login_read(const struct ctl *c, const struct view *v, struct login *out)
 {
 	*out = (struct login){ .tree = c->store ? json_incref(c->tree) : agent_configuration(c) };
+	memcpy(out->system_id, v->system_id, sizeof(out->system_id));
 }
 
 void login_done(struct login *l)
@@ -98,6 +100,43 @@ static bool listens_on_loopback(const struct login *l)
 	return found;
 }
 
+/* Returns false if the role may not ask that. */
+static bool ask(PGconn *conn, const char *query, char out[static LIMIT_PATH])
+{
+	PGresult *r = sql_run(conn, query, SQL_SHORT_MS);
+	bool ok = PQresultStatus(r) == PGRES_TUPLES_OK && PQntuples(r) == 1 &&
+		  str_copy(out, LIMIT_PATH, PQgetvalue(r, 0, 0));
+	PQclear(r);
+	return ok;
+}
+
+/* The data directory also tells a copy of this cluster from the member, but only on its own node.
+ */
+void login_check_server(const struct login *l, const json_t *member, PGconn *conn)
+{
+	char value[LIMIT_PATH];
+	struct stat ours, its;
+	uint64_t expected;
+	int64_t found; /* PostgreSQL prints the identifier with a sign */
+	const char *what = NULL;
+	if (is_this_node(l, member) &&
+		stat(json_path_or_empty(l->tree, "postgresql.data_dir"), &ours) == 0 &&
+		ask(conn, "SHOW data_directory", value)) {
+		if (stat(value, &its) < 0 || its.st_dev != ours.st_dev || its.st_ino != ours.st_ino)
+			what = "data directory";
+	} else if (str_to_u64(l->system_id, &expected) &&
+		   ask(conn, "SELECT system_identifier FROM pg_catalog.pg_control_system()",
+			   value) &&
+		   str_to_i64(value, &found) && (uint64_t)found != expected) {
+		what = "system identifier";
+	}
+	if (what != NULL)
+		fail("Another server responds on port %lld of %s: its %s is %s. Stop that server, "
+		     "or give it another port",
+			(long long)json_path_int(member, "port"), member_str(member, "name"), what,
+			value);
+}
+
 /* The rules of a cluster that was set up by hand may admit the superuser only from its own node,
  * and those of an adopted server may ask it for a password. The error is that of the first way. */
 PGconn *login_open(struct login *l, const json_t *member, const char *database,
@@ -130,6 +169,7 @@ PGconn *login_open(struct login *l, const json_t *member, const char *database,
 		PGconn *conn =
 			open_as(l, ways[i].host, ways[i].role, database, application, options);
 		if (PQstatus(conn) == CONNECTION_OK) {
+			login_check_server(l, member, conn);
 			PQfinish(first);
 			return conn;
 		}

@@ -138,7 +138,7 @@ void cmd_psql(struct ctl *c, const struct args *a)
 			a->words[1]);
 	const char *scope = source_scope(c, own_words > 0 ? a->words[0] : NULL);
 	source_read(c, scope, &v);
-	login_read(c, &login);
+	login_read(c, &v, &login);
 	if (args_has(a, "copy"))
 		export_copy(c, a, &v);
 	else

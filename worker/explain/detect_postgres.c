@@ -4,14 +4,17 @@
 
 #include "common/core/clock.h"
 #include "common/core/ipc/files_msgs.h"
+#include "common/core/ipc/supervisor_contract.h"
 #include "common/status/eligibility.h"
 #include "common/status/server_version.h"
 #include "worker/explain/explain.h"
 #include "worker/ha/outage/pulse.h"
+#include "worker/postgres/port_owner.h"
 #include "worker/server/health/receiver_check.h"
 #include "worker/server/health/repair.h"
 #include "worker/server/task/task_events.h"
 
+#define PORT_LOOK_MS   1000
 #define REPLAY_IDLE_MS 10000 /* a standby that replays from the archive is not stuck */
 #define RETRY_WORKS_MS 15000 /* an attempt that runs this long has got past the last failure */
 
@@ -190,7 +193,8 @@ static bool detect_agent_waits(struct explain *ex)
 	if (srv->failure.task == TASK_NONE || srv->probe.facts.valid || works)
 		return false;
 	bool unmounted = strstr(srv->failure.reason, FILES_NOT_MOUNTED) != NULL;
-	condition_holds(&ex->conditions, unmounted ? CONDITION_DISK_NOT_MOUNTED : CONDITION_OPERATION_FAILS,
+	condition_holds(&ex->conditions,
+		unmounted ? CONDITION_DISK_NOT_MOUNTED : CONDITION_OPERATION_FAILS,
 		.operation = task_label(srv->failure.task), .reason = srv->failure.reason);
 	return true;
 }
@@ -215,11 +219,39 @@ static void detect_lost_lock_file(struct explain *ex)
 	}
 }
 
+/* PostgreSQL also starts if it gets only some of its addresses, so each postmaster is checked once.
+ * A postmaster that is younger than one look may still be opening its sockets, or fail to. */
+static bool detect_port_in_use(struct explain *ex)
+{
+	const struct server *srv = ex->server;
+	const struct msg_pg_event *pg = &srv->host.pg;
+	int64_t now_ms = clock_boot_ms();
+	bool runs = pg->state == PG_PROC_RUNNING && now_ms - pg->started_at_ms >= PORT_LOOK_MS;
+	bool failed = pg->state == PG_PROC_NONE && !ex->g->mem->stop.done &&
+		      (srv->failure.task != TASK_NONE ||
+			      (pg->exit_class == EXIT_CLASS_CODE && pg->exit_code != 0));
+	bool due =
+		ex->port.taken || !srv->probe.facts.valid || ex->port.generation != pg->generation;
+	if (pg->state == PG_PROC_NONE && !failed) {
+		ex->port.taken = false;
+	} else if ((runs || failed) && due && now_ms - ex->port.looked_ms >= PORT_LOOK_MS) {
+		ex->port.taken = port_owner_find(
+			&srv->pg.address, runs ? pg->pid : 0, failed, ex->port.where);
+		ex->port.looked_ms = now_ms;
+		ex->port.generation = pg->generation;
+	}
+	if (ex->port.taken)
+		condition_holds(&ex->conditions, CONDITION_PORT_IN_USE,
+			.setting = srv->pg.address.port, .reason = ex->port.where);
+	return ex->port.taken;
+}
+
 void detect_postgres(struct explain *ex)
 {
 	const struct server *srv = ex->server;
 	const struct pg_sql *f = &srv->probe.facts;
-	bool broken = detect_remote_replaced(ex) || detect_broken_replica(ex);
+	bool broken =
+		detect_port_in_use(ex) || detect_remote_replaced(ex) || detect_broken_replica(ex);
 	bool explained = broken || ex->g->mem->stop.done || detect_agent_waits(ex);
 	if (ex->g->mem->stray.blocks_race && !ex->g->mem->timeline.diverged)
 		condition_holds(&ex->conditions, CONDITION_WAL_WRITTEN_BY_HAND, .count = 0);

@@ -105,6 +105,14 @@ struct verdict {
 	struct loop_timer timer;
 };
 
+/* detect_postgres.c: the last search for another server on PostgreSQL's port. */
+struct port_search {
+	bool taken;
+	char where[LIMIT_URL];
+	int64_t looked_ms;
+	uint64_t generation;
+};
+
 struct explain {
 	struct worker_base *g;
 	const struct store *store;
@@ -115,6 +123,7 @@ struct explain {
 	struct forecaster *forecaster;
 	const struct vip *vip;
 	struct vip_check *vip_check;
+	struct port_search port;
 	const struct fast_failover *fast_failover;
 	struct notify *notify;
 	const struct ha_view *view;	/* of the last decision */

@@ -17,6 +17,7 @@
 #include "worker/postgres/config/passfile.h"
 #include "worker/postgres/config/render.h"
 #include "worker/postgres/operations/source_timeouts.h"
+#include "worker/postgres/process_state.h"
 
 void pgctx_init(struct pgctx *p, struct host *h, struct loop *loop)
 {
@@ -251,6 +252,20 @@ static bool set_local(
 	return pgc_params_set(c, "port", p->local_port) && pgc_params_set(c, "host", host);
 }
 
+/* Another server may have our port. */
+static bool is_foreign(const void *host, int backend_pid)
+{
+	return process_is_foreign(((const struct host *)host)->pg.pid, backend_pid);
+}
+
+static bool configure_local(const struct pgctx *p, struct pgc *conn, const struct pgc_params *c)
+{
+	bool ok = pgc_configure(conn, c);
+	conn->is_foreign = is_foreign;
+	conn->is_foreign_arg = p->h;
+	return ok;
+}
+
 static bool params_local(const struct pgctx *p, struct pgc *conn, const char *database,
 	const char *statement_timeout, const char *more, const char *encoding)
 {
@@ -269,7 +284,7 @@ static bool params_local(const struct pgctx *p, struct pgc *conn, const char *da
 		buf_adds(&options, p->major >= 17 ? " -c event_triggers=off" : "");
 		ok = !options.failed && pgc_params_set(&c, "options", buf_str(&options)) &&
 		     (encoding == NULL || pgc_params_set(&c, "client_encoding", encoding)) &&
-		     pgc_params_set(&c, "dbname", database) && pgc_configure(conn, &c);
+		     pgc_params_set(&c, "dbname", database) && configure_local(p, conn, &c);
 	}
 	if (!ok)
 		log_error("could not build the connection parameters: out of memory");
@@ -315,7 +330,7 @@ void pgctx_params_local_repl(const struct pgctx *p, struct pgc *conn)
 	bool ok = set_auth(p, &c, "replication") && set_local(p, conn, &c, p->local_repl_host) &&
 		  set_common(p, &c, conn->purpose, "0", "") &&
 		  pgc_params_set(&c, "options", NULL) &&
-		  pgc_params_set(&c, "replication", "true") && pgc_configure(conn, &c);
+		  pgc_params_set(&c, "replication", "true") && configure_local(p, conn, &c);
 	if (!ok)
 		log_error("could not build the connection parameters: out of memory");
 	pgc_params_done(&c);

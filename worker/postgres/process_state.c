@@ -3,6 +3,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -181,4 +182,30 @@ bool look_stopped(struct look_file *f, pid_t pid)
 	text[n > 0 ? n : 0] = '\0';
 	const char *p = strrchr(text, ')');
 	return p != NULL && (str_starts(p, ") T") || str_starts(p, ") t"));
+}
+
+/* 0 if the process is not visible. */
+static pid_t parent_of(pid_t pid)
+{
+	char buf[1024];
+	int parent = 0;
+	const char *p = stat_peek(pid, buf, sizeof(buf));
+	return p != NULL && sscanf(p, ") %*c %d", &parent) == 1 ? parent : 0;
+}
+
+/* A backend that is not visible beside a visible postmaster is of another user or container. The
+ * grandparent counts too, because postgresql.bin_name may be a script. */
+bool process_is_foreign(pid_t postmaster, pid_t backend)
+{
+	char self[24] = "";
+	if (postmaster == 0)
+		return true;
+	pid_t parent = parent_of(backend);
+	if (parent == postmaster || parent_of(parent) == postmaster)
+		return false;
+	bool own_namespace = readlink("/proc/self", self, sizeof(self) - 1) > 0 &&
+			     strtol(self, NULL, 10) == getpid();
+	char buf[1024];
+	return own_namespace && (stat_peek(postmaster, buf, sizeof(buf)) != NULL ||
+					(kill(postmaster, 0) < 0 && errno == ESRCH));
 }

@@ -26,5 +26,7 @@ bool process_waits_for_disk(pid_t pid);
 bool process_is_startup(pid_t pid);
 /* The CPU time of a process and of its children that have ended. 0 if it is no child of parent. */
 int64_t process_cpu_ms(pid_t parent, pid_t child);
+/* Whether /proc shows that this backend is not of that postmaster, which may be 0. */
+bool process_is_foreign(pid_t postmaster, pid_t backend);
 /* Fails with ESRCH when that process has exited or is no child of the parent. */
 bool process_signal_child(pid_t parent, pid_t child, int signo);

@@ -80,6 +80,7 @@ void pgc_done(struct pgc *c)
 
 bool pgc_configure(struct pgc *c, const struct pgc_params *params)
 {
+	c->is_foreign = NULL;
 	bool same = c->params.count == params->count;
 	for (unsigned i = 0; same && i < params->count; i++)
 		same = str_eq(pgc_params_get(&c->params, params->keys[i]), params->values[i]);
@@ -364,6 +365,13 @@ static void poll_connect(struct pgc *c)
 			watch_socket(c, s == PGRES_POLLING_READING ? POLLIN : POLLOUT);
 		return;
 	case PGRES_POLLING_OK:
+		if (c->is_foreign != NULL &&
+			c->is_foreign(c->is_foreign_arg, PQbackendPID(c->conn))) {
+			drop_connection(c);
+			c->sqlstate[0] = '\0';
+			finish(c, PGC_CONNECT, NULL, "another server responds at its address");
+			return;
+		}
 		PQsetnonblocking(c->conn, 1);
 		PQsetErrorVerbosity(c->conn, PQERRORS_DEFAULT);
 		c->server_version = PQserverVersion(c->conn);

@@ -49,6 +49,9 @@ struct pgc {
 	struct pgc_lookup *lookup; /* under way; owned by it, not by us */
 	const char *purpose;	   /* for logs; static */
 	struct pgc_params params;
+	/* Optional: such a backend gets no statement. pgc_configure() resets it. */
+	bool (*is_foreign)(const void *arg, int backend_pid);
+	const void *is_foreign_arg;
 	PGconn *conn;	/* NULL = closed */
 	int watched_fd; /* with the loop; -1 = none */
 	enum { PGC_CLOSED, PGC_CONNECTING, PGC_IDLE, PGC_BUSY } state;

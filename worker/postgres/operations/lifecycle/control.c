@@ -22,6 +22,7 @@
 #include "worker/postgres/client/state_query.h"
 #include "worker/postgres/config/libraries.h"
 #include "worker/postgres/config/render.h"
+#include "worker/postgres/port_owner.h"
 
 #define FILES_MS       30000
 #define VERSION_MS     10000
@@ -130,12 +131,26 @@ static void add_commit_module(const struct seq_start *s, struct host_cmd *cmd)
 		host_cmd_argf(cmd, "--" LIBRARIES_SETTING "=%s", buf_str(&libraries));
 }
 
+/* PostgreSQL would start with its other addresses, and the agent could never reach it. */
+static enum err_code check_own_address(const struct pgctx *p, struct err *err)
+{
+	struct pg_address own = p->address;
+	char where[LIMIT_URL];
+	snprintf(own.listen, sizeof(own.listen), "%s",
+		str_eq(p->local_host, "localhost") ? "127.0.0.1" : p->local_host);
+	if (own.listen[0] == '/' || !port_owner_find(&own, 0, false, where))
+		return ERR_OK;
+	return err_set(err, ERR_CONFLICT, 0, "another server has port %s on %s", own.port, where);
+}
+
 static void order_start(struct seq_start *s)
 {
 	AUTO(host_cmd) cmd = HOST_CMD_INIT;
 	struct err err = ERR_INIT;
 	enum err_code rc = render_postmaster(s->p, s->role, &s->files.control, &cmd, &err);
 	add_commit_module(s, &cmd);
+	if (rc == ERR_OK)
+		rc = check_own_address(s->p, &err);
 	if (rc != ERR_OK)
 		co_wake(&s->co, co_ticket(&s->co), false, err.text);
 	else
