@@ -18,6 +18,9 @@ void detect_vip(struct explain *ex)
 	else if (setting != NULL)
 		condition_holds(cs, CONDITION_VIP_NOT_LISTENED_ON, .setting = v->wanted.address,
 			.reason = setting);
+	if (v->link.rival[0] != '\0' && vip_has_address(&v->lease, clock_boot_ms()))
+		condition_holds(cs, CONDITION_VIP_CONFLICT, .setting = v->wanted.address,
+			.reason = v->link.rival);
 	if (vip_check_fails(ex->vip_check))
 		condition_holds(cs, CONDITION_CANNOT_REACH_VIP, .setting = v->wanted.address,
 			.member = c->vip.member, .reason = ex->vip_check->reason);

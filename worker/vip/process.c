@@ -42,7 +42,11 @@ static void lose(struct vip *v, const char *why)
 static void take_state(struct vip *v, const struct msg_vip *state)
 {
 	struct vip_link *l = &v->link;
-	bool present = state->present != 0, failed = state->failure[0] != '\0';
+	bool present = state->present != 0, contested = state->present == VIP_CONTESTED;
+	bool failed = state->failure[0] != '\0' && !contested;
+	if (contested != (l->rival[0] != '\0'))
+		turn_want(v->g, "virtual IP");
+	utf8_copy(l->rival, sizeof(l->rival), contested ? state->failure : "");
 	if (l->op == VIP_SET && present && !v->lease.present)
 		event(v->g, EVENT_VIP_ADDED, .setting = v->set.address);
 	else if (l->op == VIP_REMOVE && !failed && v->lease.present)
@@ -57,7 +61,7 @@ static void take_state(struct vip *v, const struct msg_vip *state)
 	utf8_copy(l->interface, sizeof(l->interface), state->interface);
 	/* Only the next VIP_SET shows whether the address is still in use. */
 	if (failed || (!v->lease.set_failed && v->lease.link_failed_ms == 0))
-		set_failure(v, state->failure);
+		set_failure(v, failed ? state->failure : "");
 }
 
 static void on_response(struct loop *loop, int fd, short revents, void *arg)
@@ -109,7 +113,7 @@ bool vip_link_ready(struct vip *v, int64_t now_ms, int64_t *wake_ms)
 
 void vip_link_order(struct vip *v, uint32_t op, int64_t until_ms)
 {
-	struct msg_vip order = { .op = op, .until_ms = until_ms };
+	struct msg_vip order = { .op = op, .present = VIP_CONTESTED, .until_ms = until_ms };
 	struct err err = ERR_INIT;
 	memcpy(order.address, v->set.address, sizeof(order.address));
 	memcpy(order.interface, v->set.interface, sizeof(order.interface));

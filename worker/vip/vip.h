@@ -15,6 +15,8 @@ struct vip_link {
 	int64_t ordered_ms; /* of the last order */
 	char interface[16]; /* as pgregent-vip has chosen it */
 	char failure[240];  /* "" = none */
+	char rival[240]; /* which other machine answers for the address that this one has; "" = none
+			  */
 };
 
 struct vip {

@@ -10,6 +10,10 @@ enum vip_op {
 	VIP_ANNOUNCE, /* as VIP_ASK, and tell the subnet if this machine has the address */
 };
 
+/* In `present` of an order: the worker knows this value. In that of a state: the order has worked,
+ * but another machine answers for the address too, and `failure` says which. */
+#define VIP_CONTESTED 2u
+
 /* The beginning of a failure that is not the fault of this machine's link. */
 #define VIP_IN_USE "the address is in use"
 

@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "common/core/clock.h"
+#include "common/core/fd.h"
 #include "common/core/ipc/ipc.h"
 #include "common/core/loop.h"
 #include "common/core/str.h"
@@ -21,6 +22,19 @@
  * the address is reported there too, and gets another try after this time. */
 #define REFUSAL_MS 60000
 
+/* While this machine has the address, it asks the subnet for it beside the orders. */
+#define ASK_EVERY_MS  2000
+#define RESPONSE_MS   100
+#define SILENT_ROUNDS 3 /* one probe may be lost */
+
+struct rivals {
+	struct address address;
+	struct loop_timer timer;
+	int fd;		      /* -1 between two rounds */
+	unsigned rounds_left; /* for which `who` is still reported */
+	struct err who;
+};
+
 struct program {
 	struct loop loop;
 	struct ipc_rx rx;
@@ -28,6 +42,7 @@ struct program {
 	struct loop_timer expiry;
 	struct err refusal;
 	int64_t refused_until_ms;
+	struct rivals rivals;
 };
 
 static enum err_code check_capabilities(struct err *err)
@@ -54,6 +69,44 @@ static void on_expiry(struct loop *l, void *arg)
 		fprintf(stderr, "pgregent-vip: %s\n", err.text);
 }
 
+static void on_frame(struct loop *l, int fd, short revents, void *arg)
+{
+	struct rivals *r = arg;
+	(void)l;
+	(void)revents;
+	if (neighbours_take_rival(fd, &r->address, &r->who))
+		r->rounds_left = SILENT_ROUNDS;
+}
+
+static void end_round(struct program *p)
+{
+	if (p->rivals.fd >= 0)
+		loop_fd_remove(&p->loop, p->rivals.fd);
+	fd_close(&p->rivals.fd);
+}
+
+/* Begins and ends the rounds in turn, until the address is gone. */
+static void on_round(struct loop *l, void *arg)
+{
+	struct program *p = arg;
+	struct rivals *r = &p->rivals;
+	struct err err = ERR_INIT;
+	if (r->fd >= 0) {
+		end_round(p);
+	} else if (address_find(&r->address, p->last.address, p->last.interface, &err) == ERR_OK &&
+		   r->address.present) {
+		r->rounds_left -= r->rounds_left > 0;
+		r->fd = neighbours_ask(&r->address);
+		if (r->fd >= 0 && loop_fd_set(l, r->fd, POLLIN, on_frame, r, &err) != ERR_OK)
+			fd_close(&r->fd);
+	} else {
+		r->rounds_left = 0;
+		return;
+	}
+	loop_timer_set(l, &r->timer, clock_boot_ms() + (r->fd >= 0 ? RESPONSE_MS : ASK_EVERY_MS),
+		on_round, p);
+}
+
 /* An address that is here outlasts a loss of the carrier, so that its connections can resume. */
 static enum err_code set(
 	struct program *p, const struct msg_vip *order, struct address *a, struct err *err)
@@ -73,6 +126,9 @@ static enum err_code set(
 		vip_lifetime_s(order->until_ms + CALL_MS - clock_boot_ms()) < lifetime_s)
 		return a->present ? address_remove(a, err) : ERR_OK;
 	p->last = *order;
+	if (p->rivals.timer.at_ms == 0)
+		loop_timer_set(
+			&p->loop, &p->rivals.timer, clock_boot_ms() + ASK_EVERY_MS, on_round, p);
 	loop_timer_set(&p->loop, &p->expiry, order->until_ms - VIP_MARGIN_MS / 2, on_expiry, p);
 	return ERR_OK;
 }
@@ -83,6 +139,8 @@ static enum err_code carry_out(
 	enum err_code rc = address_find(a, order->address, order->interface, err);
 	if (order->op == VIP_REMOVE) {
 		loop_timer_stop(&p->loop, &p->expiry);
+		end_round(p);
+		p->rivals.rounds_left = 0;
 		return a->present ? address_remove(a, err) : rc == ERR_SYS ? rc : ERR_OK;
 	}
 	if (rc == ERR_OK)
@@ -116,9 +174,13 @@ static void on_order(struct loop *l, int fd, short revents, void *arg)
 		return;
 	}
 	struct msg_vip state = { .op = order->op };
-	if (carry_out(p, order, &a, &err) != ERR_OK)
-		snprintf(state.failure, sizeof(state.failure), "%s", err.text);
-	state.present = a.present;
+	bool failed = carry_out(p, order, &a, &err) != ERR_OK;
+	bool contested = !failed && a.present && p->rivals.rounds_left > 0 &&
+			 order->present == VIP_CONTESTED;
+	if (failed || contested)
+		snprintf(state.failure, sizeof(state.failure), "%s",
+			failed ? err.text : p->rivals.who.text);
+	state.present = contested ? VIP_CONTESTED : a.present;
 	memcpy(state.interface, a.link_name, sizeof(state.interface));
 	if (ipc_send(fd, MSG_VIP_STATE, m.id, &state, NULL, 0, NULL, 0, &err) != ERR_OK)
 		loop_stop(l);
@@ -128,6 +190,7 @@ int main(void)
 {
 	static struct program p;
 	struct err err = ERR_INIT;
+	p.rivals.fd = -1;
 	loop_init(&p.loop);
 	bool ok = loop_fd_set(&p.loop, WORKER_FD, POLLIN, on_order, &p, &err) == ERR_OK &&
 		  loop_run(&p.loop, &err) == ERR_OK;

@@ -2,6 +2,7 @@
  * (RFC 5227) for IPv4, and by neighbour discovery (RFC 4861) for IPv6. pgregent-vip. */
 #include <arpa/inet.h>
 #include <errno.h>
+#include <ifaddrs.h>
 #include <net/ethernet.h>
 #include <net/if_arp.h>
 #include <netinet/icmp6.h>
@@ -14,6 +15,7 @@
 
 #include "common/core/buf.h"
 #include "common/core/fd.h"
+#include "common/core/ipc/vip_contract.h"
 #include "common/core/wait.h"
 #include "worker/programs/vip/vip_program.h"
 
@@ -128,23 +130,52 @@ static enum err_code send_one(
 	return err_set(err, ERR_SYS, errno, "could not send on the interface %s", a->link_name);
 }
 
-/* Reads one frame. True: its sender has the address. */
-static bool receive_claim(const struct link *l, const struct address *a, struct sockaddr_ll *from)
+/* Linux answers for an address on each of its interfaces in the subnet. */
+static bool is_own_mac(const unsigned char *mac)
+{
+	struct ifaddrs *all;
+	bool found = false;
+	if (getifaddrs(&all) < 0)
+		return false;
+	for (const struct ifaddrs *i = all; i != NULL && !found; i = i->ifa_next)
+		found = i->ifa_addr != NULL && i->ifa_addr->sa_family == AF_PACKET &&
+			memcmp(((const struct sockaddr_ll *)(const void *)i->ifa_addr)->sll_addr,
+				mac, ETH_ALEN) == 0;
+	freeifaddrs(all);
+	return found;
+}
+
+/* A switch may answer in the name of a machine, so the MAC address in the frame counts. */
+bool neighbours_take_rival(int fd, const struct address *a, struct err *out_who)
 {
 	union {
 		struct ether_arp arp;
 		struct discovery six;
 	} frame;
-	socklen_t from_len = sizeof(*from);
-	ssize_t len = recvfrom(l->fd, &frame, sizeof(frame), 0, (struct sockaddr *)from, &from_len);
-	if (len < 0 || memcmp(from->sll_addr, l->mac, ETH_ALEN) == 0)
+	struct sockaddr_ll from = { 0 };
+	socklen_t from_len = sizeof(from);
+	ssize_t len = recvfrom(fd, &frame, sizeof(frame), 0, (struct sockaddr *)&from, &from_len);
+	bool claims = a->family == AF_INET
+			      ? len >= (ssize_t)sizeof(frame.arp) &&
+					memcmp(frame.arp.arp_spa, a->ip, 4) == 0
+			      : len >= (ssize_t)offsetof(struct discovery, option) &&
+					frame.six.ip.ip6_nxt == IPPROTO_ICMPV6 &&
+					frame.six.message.nd_na_type == ND_NEIGHBOR_ADVERT &&
+					memcmp(&frame.six.message.nd_na_target, a->ip, 16) == 0;
+	if (!claims)
 		return false;
-	if (a->family == AF_INET)
-		return (size_t)len >= sizeof(frame.arp) && memcmp(frame.arp.arp_spa, a->ip, 4) == 0;
-	return (size_t)len >= offsetof(struct discovery, option) &&
-	       frame.six.ip.ip6_nxt == IPPROTO_ICMPV6 &&
-	       frame.six.message.nd_na_type == ND_NEIGHBOR_ADVERT &&
-	       memcmp(&frame.six.message.nd_na_target, a->ip, 16) == 0;
+	bool names_mac = len >= (ssize_t)sizeof(frame.six) &&
+			 frame.six.option.nd_opt_type == ND_OPT_TARGET_LINKADDR;
+	const unsigned char *mac = a->family == AF_INET ? frame.arp.arp_sha
+				   : names_mac		? frame.six.mac
+							: from.sll_addr;
+	if (is_own_mac(mac))
+		return false;
+	err_set(out_who, ERR_CONFLICT, 0,
+		"the machine with the MAC address %02x:%02x:%02x:%02x:%02x:%02x answers for %s on "
+		"%s",
+		mac[0], mac[1], mac[2], mac[3], mac[4], mac[5], a->text, a->link_name);
+	return true;
 }
 
 enum err_code neighbours_check_link(const struct address *a, struct err *err)
@@ -163,22 +194,28 @@ enum err_code neighbours_check_link(const struct address *a, struct err *err)
 enum err_code neighbours_probe(const struct address *a, struct err *err)
 {
 	AUTO(link) l = { .fd = -1 };
-	struct sockaddr_ll from = { 0 };
-	const unsigned char *mac = from.sll_addr;
 	enum err_code rc = link_open(&l, a, true, err);
 	for (unsigned i = 0; rc == ERR_OK && l.fd >= 0 && i < PROBES; i++) {
 		struct wait w = wait_begin(PROBE_MS, 0);
 		rc = send_one(&l, a, false, err);
 		while (rc == ERR_OK && wait_readable(&w, l.fd)) {
-			if (receive_claim(&l, a, &from))
-				rc = err_set(err, ERR_CONFLICT, 0,
-					"the address is in use: the machine with the MAC address "
-					"%02x:%02x:%02x:%02x:%02x:%02x answers for %s on %s",
-					mac[0], mac[1], mac[2], mac[3], mac[4], mac[5], a->text,
-					a->link_name);
+			if (neighbours_take_rival(l.fd, a, err))
+				rc = err_wrap(err, VIP_IN_USE);
 		}
 	}
 	return rc;
+}
+
+int neighbours_ask(const struct address *a)
+{
+	AUTO(link) l = { .fd = -1 };
+	struct err ignored = ERR_INIT;
+	if (link_open(&l, a, true, &ignored) != ERR_OK || l.fd < 0 ||
+		send_one(&l, a, false, &ignored) != ERR_OK)
+		return -1;
+	int fd = l.fd;
+	l.fd = -1;
+	return fd;
 }
 
 enum err_code neighbours_announce(const struct address *a, struct err *err)

@@ -29,4 +29,9 @@ MUST_USE enum err_code address_remove(struct address *a, struct err *err);
 MUST_USE enum err_code neighbours_check_link(const struct address *a, struct err *err);
 /* ERR_CONFLICT: another machine answers for the address. */
 MUST_USE enum err_code neighbours_probe(const struct address *a, struct err *err);
+/* The same without a wait, for an address that this machine has. It returns a descriptor for the
+ * responses, or -1. neighbours_take_rival() reads one, and returns true if it is another machine's.
+ */
+int neighbours_ask(const struct address *a);
+bool neighbours_take_rival(int fd, const struct address *a, struct err *out_who);
 MUST_USE enum err_code neighbours_announce(const struct address *a, struct err *err);
