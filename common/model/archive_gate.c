@@ -120,7 +120,8 @@ bool archive_is_false(const char *false_from, const char *name)
  * past the switch point, and the next timeline begins with a copy of the part that counts. */
 bool archive_may_fetch_segment(const struct leader_history *h, const struct wal_file *f)
 {
-	if (archive_is_false(h->false_from, f->name))
+	if (archive_is_false(h->false_from, f->name) ||
+		(h->unwritten_from != NULL && archive_is_false(h->unwritten_from, f->name)))
 		return false;
 	return leader_history_place(h, f->timeline, f->end) == HISTORY_INSIDE;
 }

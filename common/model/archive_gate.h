@@ -27,6 +27,8 @@ struct leader_history {
 	bool exact;
 	/* From this segment on, the archive has false WAL of that segment's timeline; "" = none. */
 	const char *false_from;
+	/* The same for WAL that no leader has written as far as the DCS knows. May be NULL. */
+	const char *unwritten_from;
 };
 
 enum wal_file_kind { WAL_FILE_OTHER = 0, WAL_FILE_HISTORY, WAL_FILE_SEGMENT, WAL_FILE_NOTE };

@@ -46,6 +46,7 @@ struct repair_facts {
 	uint32_t serial;
 	enum wal_supply supply;
 	uint64_t needed_lsn;
+	bool upstream_lacks_wal;	  /* it is behind this member, or has another history */
 	bool has_archive;		  /* restore_command is set */
 	char detail[REPAIR_TEXT_BYTES];	  /* of SUPPLY_NONE and SUPPLY_LOGIN_REFUSED */
 	bool clone_safe;		  /* it was checked, and there is no obstacle */
@@ -67,11 +68,12 @@ struct ha_repair {
 	int64_t since_ms;
 	uint64_t needed_lsn; /* of FAULT_WAL_REMOVED */
 	struct repair_order order;
-	bool pending;	     /* the order has no response yet */
-	int64_t answered_ms; /* when the last response came */
-	int64_t approved_ms; /* when a clone was last found safe; 0 = it was not */
-	uint64_t replay_lsn; /* the highest that was seen */
-	int64_t replayed_ms; /* when it last grew */
+	bool pending;	       /* the order has no response yet */
+	int64_t answered_ms;   /* when the last response came */
+	int64_t approved_ms;   /* when a clone was last found safe; 0 = it was not */
+	uint64_t replay_lsn;   /* the highest that was seen */
+	int64_t replayed_ms;   /* when it last grew */
+	uint64_t compared_lsn; /* the replay LSN at which a stall last caused a divergence check */
 	/* Postmasters that failed in a row. */
 	unsigned failures;
 	uint64_t failed_generation;

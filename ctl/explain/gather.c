@@ -189,9 +189,8 @@ static void warn_of_changed_address(const struct ctl *c)
 	AUTO(buf) reason = BUF_INIT(GATHER_ERROR_BYTES);
 	if (str_eq(c->config_path, AGENT_CONFIG) && managed_address_changed(c->tree, &reason))
 		fprintf(stderr,
-			"Warning: the address of this node has changed: %s. Restore the old "
-			"address, or "
-			"run pgregent move.\n",
+			"Warning: the address of this node has changed: %s. Run pgregent move. Or "
+			"restore the old address, unless this machine is a copy of the node.\n",
 			buf_str(&reason));
 }
 

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/config/load/managed.h"
 #include "common/core/clock.h"
 #include "common/core/log.h"
 #include "common/core/str.h"
@@ -396,14 +397,33 @@ void peers_failsafe_round(struct peers *ps, const char (*more)[LIMIT_NAME], unsi
 
 /* ---- one name, one node ---- */
 
+static void leave(struct peers *ps, uint32_t leave_postgres)
+{
+	struct msg_shutdown_done m = { .leave_postgres = leave_postgres, .exit_code = 1 };
+	link_leaving(ps->g);
+	link_send(ps->g, MSG_SHUTDOWN_DONE, 0, &m, NULL, 0, NULL, 0);
+}
+
+/* A copy of a node's machine has its name and its keys, but not its address. It must not take that
+ * node's place, also while the node's agent is down for a moment. */
+static bool leaves_for_address(struct peers *ps)
+{
+	AUTO(buf) reason = BUF_INIT(LIMIT_URL * 3);
+	if (!peers_name_open(ps) || !managed_address_changed(ps->g->tree, &reason))
+		return false;
+	log_fatal(
+		"not starting as %s: %s. If this machine has a new address, run pgregent move. If "
+		"it is a copy of %s, see docs/reference/snapshots.md",
+		ps->g->welcome.name, buf_str(&reason), ps->g->welcome.name);
+	leave(ps, LEAVE_HARMLESS);
+	return true;
+}
+
 static void name_taken(struct peers *ps, bool here)
 {
 	log_fatal("Can't start; there is already a node named '%s' running%s", ps->g->welcome.name,
 		here ? ": stop the other agent of this node first" : "");
-	struct msg_shutdown_done m = { .leave_postgres = here ? LEAVE_AS_FOUND : LEAVE_HARMLESS,
-		.exit_code = 1 };
-	link_leaving(ps->g);
-	link_send(ps->g, MSG_SHUTDOWN_DONE, 0, &m, NULL, 0, NULL, 0);
+	leave(ps, here ? LEAVE_AS_FOUND : LEAVE_HARMLESS);
 }
 
 static void on_other_address(const struct dns_answer *a, void *arg)
@@ -455,6 +475,8 @@ void peers_check_name(struct peers *ps)
 	if (ps->name_check_running || ps->name_checked)
 		return;
 	ps->name_check_running = true;
+	if (leaves_for_address(ps))
+		return;
 	/* A later incarnation of the worker, or a supervisor that took over: it is us. */
 	if (m == NULL || m->api_url[0] == '\0' || !peers_name_open(ps) ||
 		!endpoint_url(m->api_url, "liveness", url, sizeof(url))) {

@@ -52,7 +52,7 @@ bool managed_has_left(const json_t *tree)
 	       str_format(path, sizeof(path), "%s/" LEFT_FILE, dir) && access(path, F_OK) == 0;
 }
 
-static bool machine_lacks(const char *host)
+bool managed_machine_lacks(const char *host)
 {
 	struct sockaddr_in four = { .sin_family = AF_INET };
 	struct sockaddr_in6 six = { .sin6_family = AF_INET6 };
@@ -75,7 +75,7 @@ bool managed_address_changed(const json_t *tree, struct buf *out_reason)
 	if (!json_is_true(json_path(tree, "raft.managed")) ||
 		!local_split_address(own, 0, host, sizeof(host), &port))
 		return false;
-	if (machine_lacks(host)) {
+	if (managed_machine_lacks(host)) {
 		buf_addf(out_reason, "its machine no longer has %s", host);
 		return true;
 	}

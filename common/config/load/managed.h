@@ -9,5 +9,7 @@
 void managed_fill_raft(json_t *tree);
 /* Whether pgregent leave has removed this node, and so deleted its keys. */
 bool managed_has_left(const json_t *tree);
+/* Whether this IP address is known not to be one of this machine. */
+bool managed_machine_lacks(const char *host);
 /* Whether the machine has lost the node's address, or the cluster knows the node at another one. */
 bool managed_address_changed(const json_t *tree, struct buf *out_reason);

@@ -80,6 +80,30 @@ static void test_only_removed_wal_breaks_a_replica(void **state)
 	}
 }
 
+static bool compares(const struct fx *f)
+{
+	return fx_task(f) != NULL && fx_task(f)->task.kind == TASK_REWIND_CHECK;
+}
+
+static void test_a_stall_with_wal_at_hand_causes_one_divergence_check(void **state)
+{
+	(void)state;
+	for (enum wal_supply supply = SUPPLY_UNKNOWN; supply <= SUPPLY_LOGIN_REFUSED; supply++) {
+		struct fx *f = replica(true);
+		check(f, supply);
+		assert_int_equal(compares(f), supply >= SUPPLY_LOCAL && supply <= SUPPLY_ARCHIVE);
+		f->m.rewind.state = REWIND_NOT_NEED;
+		check(f, supply);
+		assert_false(compares(f));
+		free(f);
+	}
+	struct fx *f = replica(true);
+	facts.upstream_lacks_wal = true;
+	check(f, SUPPLY_UNKNOWN);
+	assert_true(compares(f));
+	free(f);
+}
+
 static void test_without_permission_it_warns_once_and_recovers(void **state)
 {
 	(void)state;
@@ -240,6 +264,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_no_check_of_a_replica_that_is_not_waiting),
 		cmocka_unit_test(test_only_removed_wal_breaks_a_replica),
+		cmocka_unit_test(test_a_stall_with_wal_at_hand_causes_one_divergence_check),
 		cmocka_unit_test(test_without_permission_it_warns_once_and_recovers),
 		cmocka_unit_test(test_obstacles),
 		cmocka_unit_test(test_a_check_against_the_last_leader_does_not_count),

@@ -279,6 +279,22 @@ static bool take_supply(struct step *s)
 	return false;
 }
 
+/* A standby that can get WAL and replays none may have another history under the leader's timeline
+ * ID, for example from the archive. No change of the upstream then causes a check (X43). */
+static void suspect_divergence(struct step *s)
+{
+	const struct repair_facts *f = s->v->repair;
+	struct ha_repair *r = &s->m->repair;
+	bool supplied = f->supply == SUPPLY_LOCAL || f->supply == SUPPLY_UPSTREAM ||
+			f->supply == SUPPLY_ARCHIVE;
+	if (!(supplied || f->upstream_lacks_wal) || s->standby || s->paused || !s->v->sql->valid ||
+		r->compared_lsn == r->replay_lsn || s->m->timeline.diverged ||
+		r->fault != FAULT_NONE || s->v->now_ms - r->replayed_ms < s->set->loop_wait_ms)
+		return;
+	r->compared_lsn = r->replay_lsn;
+	rewind_trigger(s);
+}
+
 static void take_response(struct step *s)
 {
 	const struct repair_facts *f = s->v->repair;
@@ -289,6 +305,8 @@ static void take_response(struct step *s)
 	r->answered_ms = s->v->now_ms;
 	r->approved_ms = 0;
 	bool about_wal = r->order.upstream[0] != '\0';
+	if (about_wal)
+		suspect_divergence(s);
 	bool confirmed = about_wal ? take_supply(s) : r->fault != FAULT_WAL_REMOVED;
 	if (!clone_helps(r->fault) || r->order.source[0] == '\0')
 		return;
@@ -382,7 +400,7 @@ static void forget(struct step *s)
 	struct ha_repair *r = &s->m->repair;
 	clear_fault(s);
 	r->pending = false;
-	r->replay_lsn = 0;
+	r->replay_lsn = r->compared_lsn = 0;
 	r->replayed_ms = r->trial_ms = r->streams_since_ms = 0;
 	r->failures = 0;
 	r->failed_generation = s->pg_there ? 0 : s->v->generation;

@@ -68,7 +68,8 @@ struct gate gate_read(const struct job *j, const char *system_id)
 		.reserved = json_path_int(doc, "reserved"),
 		.role = (enum archive_role)json_path_int(doc, "role"),
 		.rows = json_path_or_empty(doc, "rows"),
-		.false_from = json_path_or_empty(doc, "false_from") };
+		.false_from = json_path_or_empty(doc, "false_from"),
+		.unwritten_from = json_path_str(doc, "unwritten_from") };
 	if (g.history.timeline > 1 && files_read(gate_history_path(j, g.history.timeline).s, &text))
 		gate_take_file(&g, buf_str(&text));
 	return g;

@@ -516,6 +516,9 @@ enum err_code command_leave(struct setup *s, struct err *err)
 		return leave_site(s, &e, err);
 	const char *own = json_path_str(s->tree, "name");
 	const char *name = s->o.words[0] != NULL ? s->o.words[0] : own != NULL ? own : s->name;
+	if (str_eq(name, own != NULL ? own : s->name) &&
+		node_check_no_copy(s, s->name, err) != ERR_OK)
+		return err->code;
 	if (!has_left(e.doc, name) &&
 		(check_and_confirm(s, &e, name, err) != ERR_OK ||
 			node_lock_ask(&s->node, &e, CMD_LEAVE, name, true, NULL, err) != ERR_OK))

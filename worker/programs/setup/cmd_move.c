@@ -174,7 +174,8 @@ static enum err_code check_move(struct setup *s, const json_t *addresses, struct
 	if (port < 0)
 		return err_set(err, ERR_SYS, errno, "could not listen on %s",
 			address_text(s->host, s->node.set.self.port));
-	if (check_others_stopped(s, moved, err) != ERR_OK)
+	if (node_check_no_copy(s, s->name, err) != ERR_OK ||
+		check_others_stopped(s, moved, err) != ERR_OK)
 		return err->code;
 	return check_site_contact(s, moved, addresses, err);
 }

@@ -9,11 +9,13 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "common/config/load/managed.h"
 #include "common/core/file.h"
 #include "common/config/load/shared.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
 #include "common/model/session_options.h"
+#include "worker/programs/etcd/managed/managed.h"
 #include "worker/programs/etcd/managed/private_files.h"
 #include "worker/programs/etcd/managed/secrets.h"
 #include "worker/programs/setup/setup.h"
@@ -248,6 +250,30 @@ enum err_code node_files_open(struct setup *s, struct err *err)
 	snprintf(s->name, sizeof(s->name), "%s", name != NULL ? name : "");
 	snprintf(s->host, sizeof(s->host), "%.45s", set->self.host);
 	return s->node.http == NULL ? http_new(&s->node.http, &s->node.loop, err) : ERR_OK;
+}
+
+/* The copy's registry may be older than a move of the node, so that of the DCS counts too. */
+enum err_code node_check_no_copy(struct setup *s, const char *name, struct err *err)
+{
+	AUTO(entry) now = { .doc = NULL };
+	(void)!registry_get(&s->node, s->registry, false, &now);
+	const json_t *known[] = { registry_node(s->registry, name), registry_node(now.doc, name) };
+	for (unsigned i = 0; i < ARRAY_LEN(known); i++) {
+		const char *place = json_path_str(known[i], "raft");
+		enum vote_state state = STATE_SILENT;
+		if (place != NULL && managed_machine_lacks(json_path_or_empty(known[i], "host")))
+			coordinator_probe(&s->node, &place, 1, &state);
+		if (state != STATE_SILENT)
+			return err_set(err, ERR_STATE, 0,
+				"this machine is a copy of %s, which runs at %s, and nothing was "
+				"changed. "
+				"To make it a new node, move away %s, %s and the data directory, "
+				"and run "
+				"pgregent join",
+				name, json_path_or_empty(known[i], "host"), s->config,
+				s->state_dir);
+	}
+	return ERR_OK;
 }
 
 /* Else the user would believe that there are backups, or that a backup is being restored. */

@@ -155,6 +155,8 @@ PGconn *node_login(const struct setup *s, const char *hosts, const char *ports, 
  * ERR_NOTFOUND if no session could be opened there. */
 MUST_USE enum err_code end_sessions(const struct setup *s, const json_t *registry,
 	const char *server, const char *leaving, struct err *err);
+/* Fails if the node of this name responds at another machine, so that this one is a copy of it. */
+MUST_USE enum err_code node_check_no_copy(struct setup *s, const char *name, struct err *err);
 /* The PID of this node's pgregent-store; 0 = it does not run, -1 = it has no PID here. */
 pid_t node_store_pid(const struct setup *s);
 

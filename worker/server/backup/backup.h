@@ -24,7 +24,7 @@ struct backup_run {
 
 /* What leader_history.c publishes, in a form that is cheap to compare. */
 struct history_summary {
-	char system_id[32], false_from[32];
+	char system_id[32], false_from[32], unwritten_from[32];
 	enum archive_role role;
 	int64_t timeline, reserved;
 	unsigned row_count;

@@ -10,6 +10,7 @@
 #include "common/core/str.h"
 #include "common/core/utf8.h"
 #include "common/ext/json.h"
+#include "worker/postgres/operations/wal/archive.h"
 #include "worker/server/backup/backup.h"
 
 #define FILES_MS       30000
@@ -56,6 +57,24 @@ static void find_false_segment(const struct server *srv, struct history_summary 
 	utf8_copy(out->false_from, sizeof(out->false_from), name);
 }
 
+/* After pgregentctl stop, the leader continues its timeline at its shutdown checkpoint (X203). The
+ * archive has that segment already only if the machines have returned to snapshots. So standbys do
+ * not fetch it or a later one, until the leader has read the archive and reported what is false. */
+static void find_unwritten_segment(const struct server *srv, struct history_summary *out)
+{
+	const struct cluster *c = srv->store->c;
+	const struct pg_control *k = &srv->files.control;
+	if (out->role == ARCHIVE_ANOTHER_LEADS && cluster_leader_peek(c)->last_backup_s != 0)
+		return;
+	if (out->role != ARCHIVE_ANOTHER_LEADS && srv->g->mem->stop.leader[0] != '\0' &&
+		c->last_leader_stopped && k->valid)
+		archive_segment_name(out->unwritten_from, (uint32_t)out->timeline, c->last_lsn,
+			k->wal_segment_size);
+	else
+		memcpy(out->unwritten_from, srv->backup->history.written.unwritten_from,
+			sizeof(out->unwritten_from));
+}
+
 /* The leader's member key is ahead of /history just after a promotion. Other members' keys do not
  * count, because a server that was promoted by hand reports its timeline there. */
 static void summarize(const struct server *srv, struct history_summary *out)
@@ -75,6 +94,7 @@ static void summarize(const struct server *srv, struct history_summary *out)
 	out->timeline = cluster_timeline(c) > 1 ? cluster_timeline(c) : 1;
 	if (out->role == ARCHIVE_ANOTHER_LEADS && leader->timeline > out->timeline)
 		out->timeline = leader->timeline;
+	find_unwritten_segment(srv, out);
 	out->reserved = cluster_status_timeline(c);
 	out->row_count = c->history_valid ? c->history_count : 0;
 	for (unsigned i = 0; i < out->row_count; i++)
@@ -90,9 +110,10 @@ static bool write_summary(struct server *srv, const struct history_summary *s)
 		str_from_lsn(srv->store->c->history[i].lsn, lsn);
 		buf_addf(&rows, "%lld\t%s\n", (long long)srv->store->c->history[i].timeline, lsn);
 	}
-	json_auto_t *doc = json_pack("{s:s,s:I,s:I,s:i,s:s,s:s}", "system_id", s->system_id,
+	json_auto_t *doc = json_pack("{s:s,s:I,s:I,s:i,s:s,s:s,s:s}", "system_id", s->system_id,
 		"timeline", (json_int_t)s->timeline, "reserved", (json_int_t)s->reserved, "role",
-		(int)s->role, "rows", buf_str(&rows), "false_from", s->false_from);
+		(int)s->role, "rows", buf_str(&rows), "false_from", s->false_from, "unwritten_from",
+		s->unwritten_from);
 	AUTO_FREE char *text = doc != NULL && !rows.failed ? json_compact(doc) : NULL;
 	if (text != NULL && runfile_write(srv->g->welcome.runtime_dir, LEADER_HISTORY_FILE, text,
 				    strlen(text), &err) == ERR_OK)

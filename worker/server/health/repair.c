@@ -95,7 +95,7 @@ static void check_step(struct co *co)
 static void clear_response(struct repair_facts *f)
 {
 	f->supply = SUPPLY_UNKNOWN;
-	f->has_archive = f->clone_safe = false;
+	f->has_archive = f->clone_safe = f->upstream_lacks_wal = false;
 	f->detail[0] = f->obstacle[0] = '\0';
 }
 

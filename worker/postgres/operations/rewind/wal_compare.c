@@ -3,6 +3,7 @@
 
 #include <errno.h>
 #include <inttypes.h>
+#include <stddef.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -10,7 +11,8 @@
 #include "common/core/str.h"
 #include "worker/postgres/operations/rewind/branch.h"
 
-#define LOOK_MS 5000
+#define LOOK_MS	   5000
+#define PAGE_BYTES 8192
 
 bool samewal_window(uint32_t timeline, uint32_t segment, uint64_t from, uint64_t to, bool last,
 	struct wal_window *out)
@@ -106,11 +108,52 @@ static uint32_t owner_of_segment(const struct seq_same_wal *s)
 	return (uint32_t)branch_timeline_at(s->history, s->latest_timeline, last_byte);
 }
 
+static uint64_t middle_page(const struct seq_same_wal *s)
+{
+	return (s->written + s->empty) / 2 / PAGE_BYTES * PAGE_BYTES;
+}
+
+/* WAL from the archive usually ends with a switch of segments, and the rest of that segment is
+ * empty on every server. This moves the end back to the last byte that was written. */
+static void skip_empty_end_step(struct co *co)
+{
+	struct seq_same_wal *s =
+		(struct seq_same_wal *)((char *)co - offsetof(struct seq_same_wal, search));
+	struct wal_window w;
+	CO_BEGIN(co);
+	s->empty = s->end;
+	s->written = s->end - s->segment - PAGE_BYTES;
+	while (s->empty - s->written > PAGE_BYTES &&
+		samewal_window(s->timeline, s->segment, middle_page(s), s->empty, false, &w)) {
+		co_read(co, w.path, w.offset, PAGE_BYTES, LOOK_MS);
+		CO_WAIT(co);
+		if (!co->ok)
+			CO_RETURN(co, !local_read_failed(co), "%s", co->note);
+		size_t used = co->data.len;
+		while (used > 0 && co->data.data[used - 1] == 0)
+			used--;
+		if (used == 0) {
+			s->empty = middle_page(s);
+		} else {
+			s->written = middle_page(s);
+			s->end = s->written + used;
+		}
+	}
+	CO_RETURN(co, true, "done");
+	CO_END(co);
+}
+
 void seq_same_wal_step(struct co *co)
 {
 	struct seq_same_wal *s = (struct seq_same_wal *)co;
 	CO_BEGIN(co);
 	s->result = SAMEWAL_UNKNOWN;
+	if (s->in_recovery && s->segment != 0 && s->end > s->segment && s->end % s->segment == 0) {
+		co_call(co, &s->search, skip_empty_end_step);
+		CO_WAIT(co);
+		if (!co->ok)
+			CO_RETURN(co, false, "pg_wal: %s", co->note);
+	}
 	for (s->look = 0; s->look < 2 && s->result != SAMEWAL_OTHER; s->look++) {
 		s->result = SAMEWAL_UNKNOWN; /* the end decides */
 		if (!read_ours(s, s->timeline))

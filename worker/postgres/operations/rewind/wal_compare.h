@@ -22,6 +22,8 @@ struct seq_same_wal {
 	enum same_wal result;
 	/* private */
 	unsigned look;
+	struct co search;
+	uint64_t written, empty; /* LSNs of pages, between which the last record lies */
 	char path[48], offset[24], length[24];
 	char ours[2 * SAMEWAL_BYTES + 1];
 };

@@ -213,10 +213,12 @@ void seq_wal_supply_step(struct co *co)
 	}
 	if (!co->ok || co->cancelled)
 		CO_RETURN(co, false, "%s", co->note);
-	if (!same_cluster(s) ||
+	s->out->upstream_lacks_wal =
+		same_cluster(s) &&
 		!identify_has_wal(&s->identify,
 			s->scan.end_timeline != 0 ? s->scan.end_timeline : s->scan.timeline,
-			s->scan.end))
+			s->scan.end);
+	if (!same_cluster(s) || s->out->upstream_lacks_wal)
 		CO_RETURN(co, false, "the upstream is behind this member, or has another history");
 	if (s->out->needed_lsn >= s->identify.lsn) {
 		s->out->supply = SUPPLY_UPSTREAM;

@@ -430,9 +430,8 @@ void admission_open(struct node *n)
 	int fd = wire_listen(n->set.self.host, port);
 	if (fd < 0 && errno == EADDRNOTAVAIL)
 		err_set(&err, ERR_SYS, 0,
-			"%s is not an address of this machine: restore it, or stop the agent and "
-			"run "
-			"pgregent move",
+			"%s is not an address of this machine: stop the agent and run pgregent "
+			"move, or restore the address unless this machine is a copy",
 			n->set.self.host);
 	else if (fd < 0)
 		err_set(&err, ERR_SYS, errno, "could not listen on the join port %d", port);

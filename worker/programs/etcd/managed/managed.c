@@ -8,6 +8,7 @@
 #include <sys/prctl.h>
 #include <sys/wait.h>
 
+#include "common/config/load/managed.h"
 #include "common/core/clock.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
@@ -493,6 +494,12 @@ void managed_step(struct node *n)
 	else if (m->kill_ms != 0 && clock_boot_ms() >= m->kill_ms)
 		etcd_stop(&n->etcd, SIGKILL);
 	admission_open(n);
+	/* The etcd at that address would be taken for our own, and may be that of a machine of
+	 * which this one is a copy. */
+	if (n->etcd.pid == 0 && m->listen_fd < 0 && managed_machine_lacks(n->set.self.host)) {
+		m->next_ms = clock_boot_ms() + UNSETTLED_MS;
+		return;
+	}
 	site_watcher_step(n);
 	if (!files_recovery_wanted(&n->set))
 		m->recovering = false;
