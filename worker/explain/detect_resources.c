@@ -3,6 +3,7 @@
 
 #include "worker/explain/explain.h"
 #include "worker/ha/slots/slot_budget.h"
+#include "worker/server/slots/reader_slots.h"
 #include "worker/server/slots/slot_records.h"
 #include "worker/server/slots/slot_report.h"
 #include "worker/server/slots/slots.h"
@@ -54,42 +55,54 @@ static void detect_slots(struct explain *ex)
 	}
 }
 
+static const char *advice_for_consumer(
+	const struct explain *ex, const char *slot, char out[static FIELD_TEXT_BYTES])
+{
+	char drop[FIELD_TEXT_BYTES / 2] = "";
+	if (pg_sql_slot_peek(&ex->server->probe.facts, slot) != NULL)
+		snprintf(drop, sizeof(drop),
+			"Run SELECT pg_drop_replication_slot('%.63s') on %.63s, to remove the "
+			"placeholder that keeps the consumer from skipping changes. ",
+			slot,
+			ex->server->probe.facts.in_recovery ? ex->g->welcome.name : "the primary");
+	snprintf(out, FIELD_TEXT_BYTES,
+		"Stop its consumer, and make it forget its position. %sThen give the consumer a "
+		"new slot and a new snapshot: for a subscription, drop it, empty its tables and "
+		"run CREATE SUBSCRIPTION.",
+		drop);
+	return out;
+}
+
 static const char *advice_for(
 	const struct explain *ex, const struct slot_record *lost, char out[static FIELD_TEXT_BYTES])
 {
 	if (lost->physical && settings_permanent_peek(&ex->g->set, lost->name) != NULL)
-		return "The agent has created the slot again, but its client cannot continue with "
-		       "the "
-		       "WAL that it has. Give it a new base backup, or an empty directory. This "
-		       "warning "
-		       "ends when a client streams from the slot, or after a day.";
+		return "The agent keeps a slot of that name. If its client cannot continue, give "
+		       "it a new base backup, or an empty directory. This warning ends when a "
+		       "client streams from the slot, or after a day.";
 	if (lost->physical)
 		return "Its client gets an error if WAL is missing, and then needs a new base "
-		       "backup. "
-		       "Declare the slot under slots, with the type physical, so that every member "
-		       "has "
-		       "it. Otherwise this warning ends when the slot exists again, or after a "
-		       "day.";
+		       "backup. Declare the slot under slots, with the type physical, so that "
+		       "every member has it. Otherwise this warning ends when the slot exists "
+		       "again, or after a day.";
 	if (!slot_records_blocks(ex->server, lost))
 		return "To keep the slot, declare it under slots, or turn "
-		       "postgresql.keep_logical_slots "
-		       "on. Then create it again, and give its consumer a new snapshot. If it is "
-		       "no "
-		       "longer needed, this warning ends after a day.";
-	bool placeholder = pg_sql_slot_peek(&ex->server->probe.facts, lost->name) != NULL;
-	snprintf(out, FIELD_TEXT_BYTES,
-		"Stop its consumer, and make it forget its position. %s%s%sThen give the consumer "
-		"a new "
-		"slot and a new snapshot: for a subscription, drop it, empty its tables and run "
-		"CREATE "
-		"SUBSCRIPTION.",
-		placeholder ? "Run SELECT pg_drop_replication_slot('" : "",
-		placeholder ? lost->name : "",
-		placeholder ? "') on the primary, to remove the placeholder that keeps the "
-			      "consumer from "
-			      "skipping changes. "
-			    : "");
-	return out;
+		       "postgresql.keep_logical_slots on. Then create it again, and give its "
+		       "consumer a new snapshot. If it is no longer needed, this warning ends "
+		       "after a day.";
+	return advice_for_consumer(ex, lost->name, out);
+}
+
+static void detect_lost_reader_slots(struct explain *ex)
+{
+	char advice[FIELD_TEXT_BYTES];
+	const char *name;
+	for (unsigned at = 0; (name = reader_slots_next_lost(ex->server, &at)) != NULL;)
+		condition_holds(&ex->conditions, CONDITION_SLOT_LOST, .slot = name,
+			.state = "logical",
+			.reason =
+				"on this member, whose data was replaced or whose agent dropped it",
+			.action = advice_for_consumer(ex, name, advice));
 }
 
 static void detect_lost_slots(struct explain *ex)
@@ -133,5 +146,6 @@ void detect_resources(struct explain *ex)
 	detect_space(ex);
 	detect_slots(ex);
 	detect_lost_slots(ex);
+	detect_lost_reader_slots(ex);
 	detect_slot_copies(ex);
 }

@@ -14,6 +14,7 @@
 #include "worker/ha/base/app_name.h"
 #include "worker/ha/slots/slot_budget.h"
 #include "worker/ha/slots/slot_ready.h"
+#include "worker/server/slots/reader_slots.h"
 #include "worker/server/slots/slot_records.h"
 #include "worker/server/slots/slot_report.h"
 #include "worker/ha/sync/ssn.h"
@@ -46,7 +47,8 @@ static json_t *conditions_described(const struct explain *ex)
 static void describe_logical(const struct server *srv, const struct pg_slot *slot, json_t *out)
 {
 	enum slot_state kind = slot_kind(&srv->g->set, slot);
-	if (kind != SLOT_UNREPORTED && !srv->probe.facts.in_recovery)
+	if (kind != SLOT_UNREPORTED &&
+		(!srv->probe.facts.in_recovery || reader_slots_has(srv, slot->name)))
 		json_object_set_new(out, "kind", json_string(slot_state_word(kind)));
 	if (slot_report_is_only_here(srv, slot))
 		json_object_set_new(out, "only_here", json_true());

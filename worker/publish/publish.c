@@ -36,6 +36,7 @@
 #include "worker/server/task/progress.h"
 #include "worker/server/recovering.h"
 #include "worker/server/health/service_checks.h"
+#include "worker/server/slots/reader_slots.h"
 #include "worker/server/slots/slot_report.h"
 #include "worker/server/watchdog_orders.h"
 #include "worker/store/keeper.h"
@@ -553,6 +554,7 @@ void publish_member(struct publish *pb)
 		json_object_set_new(
 			o, "pooler_port", json_integer(pooler_public_port(pb->server->pooler)));
 	slot_report_describe(pb->server, o);
+	reader_slots_describe(pb->server, o);
 	if (pb->view->set != NULL && pgu_part_of(pb->view) != PGU_PART_NONE)
 		json_object_set_new(o, "pg_upgrade",
 			pgu_encode_part(pb->store->c->pg_upgrade.id, pgu_part_of(pb->view)));

@@ -33,7 +33,9 @@ struct remote_primary {
 };
 
 /* A server in recovery returns no row. PostgreSQL keeps the consumer of a failover slot behind the
- * slots in synchronized_standby_slots, so such a slot survives the promotion of this cluster. */
+ * slots in synchronized_standby_slots, so such a slot survives the promotion of this cluster.
+ * The last column says for each physical slot whether its client is no member there: a member's
+ * slot is named after its application_name, see str_slot_name(). */
 static const char query[] =
 	"SELECT system_identifier, current_setting('server_version_num')::int / 10000,"
 	" left(pg_walfile_name(pg_current_wal_lsn()), 8), pg_current_wal_flush_lsn(),"
@@ -41,7 +43,11 @@ static const char query[] =
 	" WHERE slot_type = 'logical' AND NOT temporary AND slot_name !~ '^pg_[0-9]+_sync_'"
 	" AND (to_jsonb(s) @> '{\"failover\": true}' AND $1 = ANY (regexp_split_to_array("
 	"current_setting('synchronized_standby_slots', true), '[ ,\"]+')) AND $1 <> '') IS NOT "
-	"TRUE)"
+	"TRUE),"
+	" (SELECT json_object_agg(slot_name, (translate(lower(application_name), '-.', '__')"
+	" <> slot_name::text AND slot_name !~ 'u[0-9]{4}') IS TRUE) FROM pg_replication_slots"
+	" LEFT JOIN pg_stat_replication ON pid = active_pid WHERE slot_type = 'physical'"
+	" AND NOT temporary AND slot_name::text <> $1)"
 	" FROM pg_control_system() WHERE NOT pg_is_in_recovery()";
 
 struct remote_primary *remote_primary_new(struct server *srv)
@@ -66,7 +72,7 @@ static bool take_row(struct remote_primary *r, const PGresult *res)
 {
 	struct remote_facts *f = &r->facts;
 	int64_t major = 0;
-	if (PQntuples(res) != 1 || PQnfields(res) != 5)
+	if (PQntuples(res) != 1 || PQnfields(res) != 6)
 		return false;
 	free(r->slots);
 	f->logical_slots = r->slots = strdup(PQgetvalue(res, 0, 4));
@@ -91,7 +97,8 @@ static void on_response(
 		log_debug("could not query the remote primary: %s", text);
 	if (r->valid) {
 		r->refused = false;
-		slot_records_inherit(r->srv, r->slots);
+		json_auto_t *physical = json_read_str(PQgetvalue(res, 0, 5));
+		slot_records_inherit(r->srv, r->slots, physical);
 	} else {
 		pgc_close(c);
 		r->turn++;

@@ -10,6 +10,7 @@
 #include "worker/server/observe.h"
 #include "worker/server/cluster_ops/pg_upgrade.h"
 #include "worker/server/task/progress.h"
+#include "worker/server/slots/reader_slots.h"
 #include "worker/server/slots/slot_retention.h"
 #include "worker/server/slots/slot_placeholders.h"
 #include "worker/server/slots/slot_records.h"
@@ -45,6 +46,7 @@ enum err_code server_init(struct server *srv, struct err *err)
 	srv->slots = slots_new(srv);
 	srv->logical = slots_logical_new(srv);
 	srv->slot_records = slot_records_new();
+	srv->reader_slots = reader_slots_new();
 	srv->placeholders = slot_placeholders_new(srv);
 	srv->slot_reporter = slot_reporter_new(srv);
 	srv->standby_slots = standby_slots_new();
@@ -62,7 +64,7 @@ enum err_code server_init(struct server *srv, struct err *err)
 		srv->commit_tester == NULL)
 		return err_set(err, ERR_NOMEM, 0, "server");
 	if (srv->pg_upgrade == NULL || srv->backup == NULL || srv->slot_records == NULL ||
-		srv->placeholders == NULL)
+		srv->placeholders == NULL || srv->reader_slots == NULL)
 		return err_set(err, ERR_NOMEM, 0, "server");
 	if (srv->slot_reporter == NULL || srv->standby_slots == NULL || srv->progress == NULL)
 		return err_set(err, ERR_NOMEM, 0, "server");

@@ -227,6 +227,7 @@ struct server {
 	unsigned failsafe_slot_next; /* slot_positions.c */
 	struct slots_work *slots;
 	struct slots_logical *logical;
+	struct reader_slots *reader_slots;	/* reader_slots.c */
 	struct slot_placeholders *placeholders; /* slot_placeholders.c */
 	struct slot_records *slot_records;	/* slot_records.c */
 	struct slot_reporter *slot_reporter;	/* slot_report.c */

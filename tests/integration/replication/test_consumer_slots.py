@@ -10,7 +10,7 @@ import threading
 import pytest
 
 from basics import servers
-from basics.util import pg_bin, wait_until
+from basics.util import give_to_pg_user, pg_bin, wait_until
 from members.cluster import Cluster
 from members.incidents import BOUND, CALM, FastMember, Operator, connect, frozen, power_off, settings, stop
 from members.logical_slots import PLACEHOLDER_ERROR, PLUGIN, consume, has_placeholder, recorded, slots, use_postgresql_17
@@ -302,3 +302,58 @@ def test_the_physical_slot_of_another_client_is_reported_until_it_exists_again(c
     assert b"does not exist" in subprocess.run(receivewal(n1, "-n", "-D", work + "/wal"), stderr=subprocess.PIPE, timeout=BOUND).stderr
     subprocess.run(receivewal(n1, "--create-slot"), check=True, timeout=BOUND)
     op.gone("slot_lost")
+
+
+@pytest.mark.parametrize("how", ["reinit", "dropped"])
+def test_a_consumer_that_reads_from_a_standby(cluster, monkeypatch, how):
+    use_postgresql_17(monkeypatch)
+    c = cluster(2, keep=how == "reinit")
+    n0, n1 = c.members
+    op = Operator(c, n0)
+
+    def listed():
+        # A standby can create a slot only when the primary has logged its running transactions.
+        n0.sql("SELECT pg_log_standby_snapshot()")
+        return recorded(c, "@").get("n1")
+    with consumer([n1], "reader", "standby") as lines:
+        wait_until(listed, BOUND, "the leader stores the slot's name", 0.5)
+        receives(lines, n0, 1)
+    if how == "reinit":
+        n0.sql("INSERT INTO t VALUES (2)")
+        stop(n1)
+        n1.start()
+        c.wait_followed(n0, BOUND)
+        with consumer([n1], "reader", "standby") as lines:
+            wait_until(lambda: 2 in values(lines), BOUND, "the slot has outlasted its connection and the agent")
+        op.ok("reinit", "it", "n1", "--force", "--wait")
+    wait_until(lambda: has_placeholder(n1, "reader"), BOUND, "the placeholder")
+    with consumer([n1], "reader", "standby") as lines:
+        fails(lines)
+    finding = op.finds("slot_lost", n1, "slot reader was lost on this member", "on n1")
+    n1.sql(finding.advised("SELECT pg_drop_replication_slot('reader')"))
+    op.gone("slot_lost")
+    wait_until(lambda: not listed(), BOUND, "the slot is forgotten", 0.5)
+
+
+def test_a_promoted_standby_cluster_reports_the_physical_slots_of_others(cluster, work):
+    c = cluster(2, ignore_slots=[{"name": "barman"}])
+    n0, n1 = c.members
+    os.mkdir(work + "/site")
+    give_to_pg_user(work + "/site")
+    site = Cluster(work + "/site", 1, member=FastMember, standby_cluster={"host": "127.0.0.1", "port": n0.pg}, **CALM,
+                   postgresql=settings({"wal_level": "logical", "max_replication_slots": 20, "max_prepared_transactions": 2}))
+    n0.sql("SELECT pg_create_physical_replication_slot('barman')")
+    os.mkdir(work + "/wal")
+    with contextlib.ExitStack() as stack:
+        stack.callback(site.stop)
+        site.members[0].start()
+        with repeating([pg_bin("pg_receivewal"), "-h", "127.0.0.1", "-p", str(n0.pg), "-U", "replicator", "-S", "barman", "-D", work + "/wal"]):
+            wait_until(lambda: recorded(site, "barman"), BOUND, "the standby cluster knows the slot")
+        op = Operator(site, site.members[0])
+        op.ok("promote-cluster", "--force")
+        op.finds("slot_lost", site.members[0], "physical replication slot barman was lost in the promotion", "type physical")
+        assert lost(op) == ["barman"], "the slots of the other cluster's members are no loss"
+        op.edit("-s", "ignore_slots=[{name: barman}]")
+        wait_until(lambda: "ignore_slots" in site.members[0].status("/config")[1], BOUND, "the agent has the setting")
+        site.members[0].sql("SELECT pg_create_physical_replication_slot('barman')")
+        op.gone("slot_lost")

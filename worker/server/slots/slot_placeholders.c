@@ -6,6 +6,7 @@
 
 #include "common/core/clock.h"
 #include "common/core/log.h"
+#include "worker/server/slots/reader_slots.h"
 #include "worker/server/slots/slot_records.h"
 #include "worker/server/slots/slots.h"
 
@@ -72,6 +73,9 @@ void slot_placeholders_create(struct server *srv)
 	for (unsigned at = 0, count = 0;
 		count < BATCH && (name = slot_records_next_unblocked(srv, &at)) != NULL; count++)
 		buf_addf(&names, "%s%s", count > 0 ? "," : "", name);
+	for (unsigned at = 0;
+		names.len == 0 && (name = reader_slots_next_unblocked(srv, &at)) != NULL;)
+		buf_adds(&names, name);
 	if (names.len == 0 || pgc_busy(&p->conn))
 		return;
 	/* A placeholder must not take the room of a member's slot. */

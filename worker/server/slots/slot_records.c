@@ -11,6 +11,7 @@
 #include "common/model/managed.h"
 #include "common/model/pgstate.h"
 #include "worker/ha/slots/slot_ready.h"
+#include "worker/server/slots/reader_slots.h"
 #include "worker/server/slots/slot_table.h"
 #include "worker/server/slots/slots.h"
 
@@ -47,6 +48,7 @@ void slot_records_put(struct server *srv, json_t *status)
 {
 	slot_records_update(srv);
 	slot_table_store(srv->slot_records, status);
+	reader_slots_put(srv, status);
 }
 
 /* ---- in a standby cluster ---- */
@@ -80,9 +82,23 @@ static void inherit_configured(struct server *srv)
 	}
 }
 
-/* A slot that the remote primary no longer has may have been lost there, so its consumer may still
- * exist. Its record stays without being reported, as long as the records are few. */
-void slot_records_inherit(struct server *srv, const char *names)
+static void inherit_physical(struct slot_records *all, json_t *physical)
+{
+	const char *name;
+	json_t *of_others;
+	json_object_foreach(physical, name, of_others)
+	{
+		struct known_slot *e;
+		if (json_is_true(of_others) && str_is_slot_name(name) &&
+			!str_starts(name, SITE_SLOT_PREFIX) && all->count < SINGLE_RECORDS_MAX &&
+			find(all, name) == NULL && (e = add(all, name)) != NULL)
+			e->record.physical = e->record.inherited = true;
+	}
+}
+
+/* A logical slot that the remote primary no longer has may have been lost there, so its consumer
+ * may still exist. Its record stays without being reported, as long as the records are few. */
+void slot_records_inherit(struct server *srv, const char *names, json_t *physical)
 {
 	struct slot_records *all = srv->slot_records;
 	char name[LIMIT_SLOT_NAME];
@@ -94,15 +110,19 @@ void slot_records_inherit(struct server *srv, const char *names)
 		if (settings_has_logical_slot(&srv->g->set, r->name) ||
 			(r->missing.timeline != 0 && !r->physical))
 			continue;
+		bool stays = r->physical
+				     ? r->inherited && json_object_get(physical, r->name) != NULL
+				     : all->count <= SINGLE_RECORDS_MAX;
 		r->inherited = true;
 		r->reported_until_s = 0;
-		if (r->physical || all->count > SINGLE_RECORDS_MAX)
+		if (!stays)
 			forget(all, &all->entries[i]);
 	}
 	for (size_t n; (n = strcspn(names, " ")) > 0; names += n + (names[n] == ' ')) {
 		if (str_format(name, sizeof(name), "%.*s", (int)n, names) && str_is_slot_name(name))
 			inherit(add(all, name));
 	}
+	inherit_physical(all, physical);
 }
 
 json_t *slot_records_inherited(const struct server *srv)
@@ -201,7 +221,8 @@ static bool note_missing(const struct server *srv, struct known_slot *e, bool ha
 	e->dropping_ms = 0;
 	if (has_placeholder || !slot_records_blocks(srv, &e->record))
 		r->missing = slot_place_at(srv->store->c->init, srv->probe.facts.timeline, 0);
-	return slot_records_blocks(srv, &e->record) || r->inherited || now_s < r->reported_until_s;
+	return slot_records_blocks(srv, &e->record) || (r->inherited && !r->physical) ||
+	       now_s < r->reported_until_s;
 }
 
 /* Returns true if the slot's confirmed_flush_lsn is past this primary's end of WAL. That happens
@@ -273,8 +294,8 @@ bool slot_is_placeholder(const struct server *srv, const struct pg_slot *slot)
 {
 	const struct known_slot *e = find(srv->slot_records, slot->name);
 	const struct permanent_slot *p = settings_permanent_peek(&srv->g->set, slot->name);
-	return e != NULL && !e->record.physical && !slot->logical && slot->restart_lsn == 0 &&
-	       (p == NULL || p->logical);
+	bool recorded = (e != NULL && !e->record.physical) || reader_slots_has(srv, slot->name);
+	return recorded && !slot->logical && slot->restart_lsn == 0 && (p == NULL || p->logical);
 }
 
 static bool is_declared_physical(const struct server *srv, const char *name)
@@ -462,6 +483,11 @@ const struct slot_record *slot_records_next_lost(const struct server *srv, unsig
 			return &e->record;
 	}
 	return NULL;
+}
+
+bool slot_records_has(const struct server *srv, const char *name)
+{
+	return find(srv->slot_records, name) != NULL;
 }
 
 bool slot_records_unread(const struct server *srv, const char *name)

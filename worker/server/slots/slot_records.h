@@ -17,8 +17,9 @@ struct slot_records *slot_records_new(void); /* NULL = no memory */
 /* Updates the records: a replica reads them from /status, the primary from its own slots. */
 void slot_records_update(struct server *srv);
 /* Records the logical slots of a standby cluster's remote primary, given as names with spaces
- * between them. */
-void slot_records_inherit(struct server *srv, const char *names);
+ * between them. `physical` has the names of its physical slots as keys, and true for those from
+ * which a program of others streams. */
+void slot_records_inherit(struct server *srv, const char *names, json_t *physical);
 /* The names of the slots that a promotion of this standby cluster would lose, as a new array. */
 json_t *slot_records_inherited(const struct server *srv);
 /* Returns the next lost slot that is to be reported, or NULL. Start with *at = 0. */
@@ -28,6 +29,7 @@ const char *slot_records_next_unblocked(const struct server *srv, unsigned *at);
 bool slot_is_placeholder(const struct server *srv, const struct pg_slot *slot);
 /* Whether this lost slot gets a placeholder. */
 bool slot_records_blocks(const struct server *srv, const struct slot_record *r);
+bool slot_records_has(const struct server *srv, const char *name);
 bool slot_records_unread(const struct server *srv, const char *name);
 /* Call before the agent drops a slot, so that the drop is not taken for its consumer's. */
 void slot_records_dropping(struct server *srv, const char *name, enum slot_drop drop);

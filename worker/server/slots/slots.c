@@ -12,6 +12,7 @@
 #include "common/ext/json.h"
 #include "common/model/by_name.h"
 #include "worker/ha/slots/slot_ready.h"
+#include "worker/server/slots/reader_slots.h"
 #include "worker/server/slots/slot_evidence.h"
 #include "worker/server/slots/slot_placeholders.h"
 #include "worker/server/slots/slot_records.h"
@@ -212,7 +213,7 @@ static void run(struct server *srv, const char *sql, const char *const *args, un
 static bool drop_diverged(struct server *srv, const struct pg_slot *s)
 {
 	const char *args[] = { s->name };
-	if (!slot_records_diverged(srv, s->name) ||
+	if ((!slot_records_diverged(srv, s->name) && !reader_slots_diverged(srv, s->name)) ||
 		!slots_drop_begins(srv, SLOT_DROP_DIVERGED, s->name,
 			"its consumer would skip commits: it has received WAL that this primary "
 			"does "
@@ -220,8 +221,7 @@ static bool drop_diverged(struct server *srv, const struct pg_slot *s)
 		return false;
 	run(srv,
 		"SELECT CASE WHEN active THEN pg_catalog.pg_terminate_backend(active_pid)::text"
-		" ELSE pg_catalog.pg_drop_replication_slot($1)::text"
-		" || pg_catalog.pg_create_physical_replication_slot($1)::text END"
+		" ELSE " REPLACE_BY_PLACEHOLDER " END"
 		" FROM pg_catalog.pg_replication_slots WHERE slot_name = $1",
 		args, 1);
 	return true;
@@ -247,7 +247,7 @@ bool slots_keeps_unnamed(const struct server *srv, const struct pg_slot *s)
 	struct slots_in in = slots_input(srv);
 	return srv->g->set.keep_logical_slots && !slot_has_table_sync_name(s) &&
 	       slot_is_unnamed_logical(&srv->g->set, s) &&
-	       !slot_is_left_behind(&in, &srv->probe.facts);
+	       (!slot_is_left_behind(&in, &srv->probe.facts) || reader_slots_has(srv, s->name));
 }
 
 /* Returns false if the slot stays. */
@@ -263,7 +263,8 @@ static bool reason_to_drop(const struct server *srv, const struct pg_slot *s, en
 	*out = SLOT_DROP_UNWANTED;
 	if (slot_is_placeholder(srv, s)) {
 		struct slots_in in = slots_input(srv);
-		return slot_is_left_behind(&in, &srv->probe.facts);
+		return slot_is_left_behind(&in, &srv->probe.facts) &&
+		       !reader_slots_has(srv, s->name);
 	}
 	*out = SLOT_DROP_REDEFINED;
 	if (want != NULL && (want->logical != s->logical || !str_eq(want->database, s->database) ||
@@ -284,7 +285,10 @@ static bool reason_to_drop(const struct server *srv, const struct pg_slot *s, en
 static void drop_inactive(struct server *srv, const char *slot)
 {
 	const char *args[] = { slot };
-	run(srv, "SELECT pg_catalog.pg_drop_replication_slot($1)", args, 1);
+	run(srv,
+		reader_slots_has(srv, slot) ? "SELECT " REPLACE_BY_PLACEHOLDER
+					    : "SELECT pg_catalog.pg_drop_replication_slot($1)",
+		args, 1);
 }
 
 /* Drops the slot if it is unwanted or differs from the plan. Returns true if a statement was
@@ -513,6 +517,7 @@ void slots_sync(struct server *srv)
 	slot_retention_check(srv);
 	slots_failover_sync(srv->slots->failover, in.leader);
 	slot_records_update(srv);
+	reader_slots_update(srv);
 	slot_placeholders_create(srv);
 	pass_continue(srv);
 }
