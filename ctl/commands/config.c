@@ -58,7 +58,9 @@ static json_t *read_mapping(const char *path)
 	if (v == NULL)
 		fail(strcmp(path, "-") == 0 ? "standard input: %s" : "%s", err.text);
 	if (!json_is_object(v))
-		fail("%s: the configuration must be a mapping", path);
+		fail("%s: the configuration must be a mapping%s",
+			strcmp(path, "-") == 0 ? "standard input" : path,
+			json_is_null(v) ? ", but it is empty" : "");
 	print_warnings(&notes);
 	return v;
 }

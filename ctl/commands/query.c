@@ -235,6 +235,8 @@ static bool run_sql(const struct ctl *c, const struct query *q, PGconn *conn, co
 	ExecStatusType status = PQresultStatus(r);
 	if (status == PGRES_TUPLES_OK)
 		print_rows(r, format, delimiter);
+	else if (status == PGRES_EMPTY_QUERY)
+		note_error("the SQL has no statement", format, delimiter);
 	else if (status != PGRES_COMMAND_OK)
 		note_error(state != NULL ? state : sql_error(conn), format, delimiter);
 	else if (c->as_patronictl)

@@ -84,6 +84,8 @@ def test_files_and_standard_input(work):
                 expect(f"an answer with {form}", "Configuration changed", said)
         for argv in (("pgregentctl", "query", "-f", "-"), ("pgregent", "set", "--notify", "-")):
             expect(f"{argv} with UTF-32", "UTF-32: save it as UTF-8", fed(node, "SELECT 1\n".encode("utf-32"), *argv))
+        for argv, cause in ((("query", "-f", "-"), "no statement"), (("edit-config", "--force", "--apply", "-"), "it is empty")):
+            expect(f"{argv} with only a byte order mark", cause, fed(node, "".encode("utf-8-sig"), "pgregentctl", *argv))
         check_arguments(node, expect)
         check_roots_files(node, expect)
         assert not wrong, "\n".join(wrong)
