@@ -81,10 +81,10 @@ class OldServer:
         """A constraint of the table notes waits for this lock at its middle row. The lock ends with the leader."""
         leader = self.leader()
         leader.ok("systemd-run", "--uid=postgres", "psql", "-h", "/run/postgresql", "-d", "crm", "-c", "SELECT pg_advisory_lock(94), pg_sleep(3600)")
-        self.wait_lock(leader, "granted")
+        self.wait_row(leader, "pg_locks WHERE locktype = 'advisory' AND objid = 94")
 
-    def wait_lock(self, leader: BootedMachine, state: str) -> None:
-        query = f"SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND objid = 94 AND {state}"
+    def wait_row(self, leader: BootedMachine, rows: str) -> None:
+        query = "SELECT count(*) FROM " + rows
         wait_until(lambda: sql(leader, "crm", query) == "1", BOUND_S, query, every=0.5)
 
     def lose(self, leader: BootedMachine) -> None:
@@ -99,8 +99,7 @@ class OldServer:
 
     def lose_leader_during_copy(self) -> None:
         leader = self.leader()
-        self.wait_lock(leader, "NOT granted")
-        assert int(sql(leader, "crm", "SELECT max(tuples_processed) FROM pg_stat_progress_copy")) > 0
+        self.wait_row(leader, "pg_stat_progress_copy JOIN pg_stat_activity USING (pid) WHERE tuples_processed > 0 AND wait_event = 'PgSleep'")
         self.lose(leader)
 
     def lose_leader_while_following(self) -> None:

@@ -148,6 +148,7 @@ class Site:
             "the chat is read": self.messages.clear,
             "a forgotten transaction blocks another": self.block,
             "the forgotten transaction ends": lambda: self.machines["app"].ok("systemctl", "stop", "forgotten"),
+            "status is OK again": self.wait_ok,
             "the old server runs": self.old.start,
             "the old application keeps writing": self.old.start_writer,
             "the old application is stopped": self.old.stop_writer,
@@ -167,6 +168,10 @@ class Site:
         """With the 8 s of init, other tests on the same processors can cause a failover. No output of the guide shows the value."""
         edit = ("pgregentctl", "edit-config", "--force", "-s", "ttl=30", "-s", "retry_timeout=10")
         wait_until(lambda: self.nodes[0].run(*edit).returncode == 0, 120, lambda: self.nodes[0].run(*edit).stderr, every=1)
+
+    def wait_ok(self) -> None:
+        status = ("pgregentctl", "status")
+        wait_until(lambda: self.nodes[0].run(*status).returncode == 0, 120, lambda: self.nodes[0].run(*status).stdout, every=1)
 
     def start_on_app(self, unit: str, script: str) -> None:
         app = self.machines["app"]

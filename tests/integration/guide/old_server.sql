@@ -27,9 +27,10 @@ SET ROLE crm;
 CREATE EXTENSION citext;
 CREATE FUNCTION passes(id bigint) RETURNS boolean LANGUAGE plpgsql AS $$
 BEGIN
-    IF id = 5000 THEN
-        PERFORM pg_catalog.pg_advisory_xact_lock_shared(94);
-    END IF;
+    -- This stands for a long copy. A wait for the lock would count as stuck.
+    WHILE id = 5000 AND NOT pg_catalog.pg_try_advisory_xact_lock_shared(94) LOOP
+        PERFORM pg_catalog.pg_sleep(1);
+    END LOOP;
     RETURN true;
 END $$;
 CREATE TABLE contacts (id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY, name citext, seen timestamptz DEFAULT now(), CHECK (unprivileged()));
