@@ -369,18 +369,26 @@ static void hold_if_found(struct explain *ex, const char *key, enum entry_id id)
 			.state = json_path_str(row, "state"), .duration_ms = ms < 0 ? -ms : ms);
 }
 
+/* Roles that cannot log in at all are named before those that only the pooler keeps out. */
 static void detect_md5_passwords(struct explain *ex)
 {
-	const char *pooler = json_path_str(ex->server->pooler->set.section, "parameters.auth_type");
-	bool by_pooler = pooler != NULL && str_eq_nocase(pooler, "scram-sha-256");
-	const json_t *row = json_path(ex->vitals.activity, by_pooler ? "md5.all" : "md5.rejected");
-	char rule[64];
-	snprintf(rule, sizeof(rule), "line %d of pg_hba.conf", (int)number(row, "line"));
+	const struct pooler_settings *pooler = &ex->server->pooler->set;
+	const char *type = json_path_str(pooler->section, "parameters.auth_type");
+	const json_t *row = json_path(ex->vitals.activity, "md5.direct");
+	bool pooled = row == NULL && type == NULL && pooler->section != NULL && pooler->use_pg_hba;
+	char reason[64];
+	if (pooled)
+		row = json_path(ex->vitals.activity, "md5.pooled");
+	snprintf(reason, sizeof(reason), "%sline %d of pg_hba.conf",
+		pooled ? "through the pooler " : "", (int)number(row, "line"));
+	if (type != NULL && str_eq_nocase(type, "scram-sha-256")) {
+		row = json_path(ex->vitals.activity, "md5.all");
+		snprintf(reason, sizeof(reason), "the pooler's auth_type");
+	}
 	if (row != NULL)
 		condition_holds(&ex->conditions, CONDITION_MD5_PASSWORD_REJECTED,
 			.role = json_path_str(row, "role"), .count = number(row, "count"),
-			.setting = json_path_str(row, "others"),
-			.reason = by_pooler ? "the pooler's auth_type" : rule);
+			.setting = json_path_str(row, "others"), .reason = reason);
 }
 
 static void detect_wraparound(struct explain *ex)

@@ -1,6 +1,7 @@
 """Incidents of a database that moves in: its subscription, and the passwords of its roles."""
 import contextlib
 import hashlib
+import json
 import os
 import re
 import subprocess
@@ -10,7 +11,8 @@ import pytest
 
 from basics import servers
 from basics.util import as_pg_user, free_port, give_to_pg_user, pg_bin, wait_until
-from members.incidents import BOUND, FastMember, connect, edit_file, frozen, power_off, settings, start
+from features import poolers
+from members.incidents import BOUND, FastMember, Operator, connect, edit_file, frozen, power_off, settings, start
 
 PASSWORD = "s3cret-of-the-publisher"
 # Quotes, a backslash, markup and a format: each must stay text.
@@ -348,7 +350,7 @@ def test_roles_whose_md5_password_is_rejected_are_named(make):
     def logs_in(role, password):
         with contextlib.suppress(psycopg2.OperationalError):
             return execute(connect(n0, role, password=password), "SELECT 1")
-    c, op = start(make, 1, postgresql=settings())
+    c, op = start(make, 1, postgresql=settings({"password_encryption": "scram-sha-256"}))
     n0 = c.members[0]
     hashes = {role: "md5" + hashlib.md5(("old" + role).encode()).hexdigest() for role in ("reports", "shop", "wiki")}
     for role, hashed in hashes.items():
@@ -367,3 +369,28 @@ def test_roles_whose_md5_password_is_rejected_are_named(make):
                     "-c", finding.advised('\\password "wiki"')], input=b"old\nold\n", check=True, timeout=BOUND, start_new_session=True)
     assert logs_in("wiki", "old")
     op.gone("md5_password_rejected")
+
+
+def test_roles_whose_md5_password_fails_only_at_the_pooler_are_named(work):
+    def admit(*rules):
+        op.edit("-s", "postgresql.pg_hba=" + json.dumps(poolers.HBA[:-1] + [*rules, poolers.HBA[-1]]))
+
+    def refusal(port):
+        return poolers.refusal(port, user="shop", password="old")
+    cluster = poolers.new_cluster(work, n=2, section={"use_pg_hba": True})
+    try:
+        leader = poolers.started(cluster).leader()
+        op = Operator(cluster, leader)
+        leader.sql("CREATE ROLE shop LOGIN PASSWORD 'md5%s'; CREATE ROLE legacy ROLE shop" % hashlib.md5(b"oldshop").hexdigest())
+        for rule, works_directly in (("host all +legacy 127.0.0.1/32 md5", True), ("host all shop 127.0.0.9/32 md5", False)):
+            admit(rule)
+            op.finds("md5_password_rejected", leader, r"role shop .* through the pooler line \d+", '\\password "shop"')
+            wait_until(lambda: refusal(leader.write_port) and bool(refusal(leader.pg)) != works_directly, BOUND, "the pooler refuses the role")
+            admit("host all shop 127.0.0.0/8 md5")
+            op.gone("md5_password_rejected")
+            wait_until(lambda: not refusal(leader.write_port), BOUND, "the pooler admits the role")
+        create = "EXECUTE format('CREATE ROLE r%s LOGIN PASSWORD %L', i, 'md5' || md5('x'))"
+        leader.sql("DO $$BEGIN FOR i IN 1..3000 LOOP %s; END LOOP; END$$" % create, BOUND)
+        op.finds("md5_password_rejected", leader, r"role r1 .*: 1000; also r10, ", "password")
+    finally:
+        cluster.stop()
