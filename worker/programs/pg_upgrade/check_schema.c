@@ -1,5 +1,6 @@
 /* Whether the new version can take over the databases: their libraries, extensions and schema. Part
  * of pgregent-pgupgrade. */
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -197,15 +198,37 @@ static int64_t time_large_objects(struct check *k)
 	return LARGE_OBJECT_FACTOR * (clock_boot_ms() - began_ms) * k->large_objects / sample;
 }
 
+/* pg_upgrade keeps an extension's objects as they are, but the trial has to create the new version.
+ * That may insist on another schema, as pg_cron 1.6 does, or require a further extension.
+ * With CASCADE, PostgreSQL goes along with both. */
+static void add_cascade(const char *from, const char *to)
+{
+	FILE *in = fopen(from, "re"), *out = fopen(to, "we");
+	AUTO_FREE char *line = NULL;
+	size_t size = 0;
+	if (in == NULL || out == NULL)
+		fail("could not copy %s: %m", from);
+	for (ssize_t n; (n = getline(&line, &size, in)) > 0;) {
+		bool creates = str_starts(line, "CREATE EXTENSION IF NOT EXISTS ") &&
+			       strstr(line, " WITH SCHEMA ") != NULL && str_eq(line + n - 2, ";\n");
+		fwrite(line, 1, (size_t)(creates ? n - 2 : n), out);
+		fputs(creates ? " CASCADE;\n" : "", out);
+	}
+	if (!feof(in) || ferror(out) || fclose(out) != 0)
+		fail("could not copy %s: %m", from);
+	fclose(in);
+}
+
 /* Dumps with the given command, and restores into that database of the scratch cluster. */
 static bool copy_schema(
 	struct check *k, const char *const *dump, const char *from, const char *into)
 {
 	const struct job *j = k->j;
 	AUTO(buf) output = BUF_INIT(OUTPUT_MAX);
+	struct path dumped = path_of("%s/dump.sql", k->dir.s);
 	struct path file = path_of("%s/schema.sql", k->dir.s);
 	const char *const common[] = { "--no-tablespaces", "--no-subscriptions", "--no-sync",
-		"--no-password", "--lock-wait-timeout=60000", "--file", file.s, NULL };
+		"--no-password", "--lock-wait-timeout=60000", "--file", dumped.s, NULL };
 	const char *const restore[] = { "psql", "--no-psqlrc", "--quiet", "--output=/dev/null",
 		"--file", file.s, "--host", j->sockets.s, "--port", PRIVATE_PORT, "--dbname",
 		"sslmode=disable gssencmode=disable channel_binding=disable", NULL };
@@ -222,6 +245,7 @@ static bool copy_schema(
 			output_cause(&output));
 		return false;
 	}
+	add_cascade(dumped.s, file.s);
 	sql_export(k->scratch_words);
 	if (setenv("PGDATABASE", into, 1) < 0)
 		fail("could not set PGDATABASE: %m");
