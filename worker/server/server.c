@@ -21,6 +21,7 @@
 #include "worker/server/remote_primary.h"
 #include "worker/server/replay_conflicts.h"
 #include "worker/server/health/service_checks.h"
+#include "worker/server/slots/slot_resume.h"
 #include "worker/server/slots/slots.h"
 #include "worker/server/slots/standby_slots_apply.h"
 #include "worker/server/task/task.h"
@@ -48,6 +49,7 @@ enum err_code server_init(struct server *srv, struct err *err)
 	srv->slot_records = slot_records_new();
 	srv->reader_slots = reader_slots_new();
 	srv->placeholders = slot_placeholders_new(srv);
+	srv->resume = slot_resume_new(srv);
 	srv->slot_reporter = slot_reporter_new(srv);
 	srv->standby_slots = standby_slots_new();
 	srv->progress = progress_new(srv);
@@ -64,7 +66,7 @@ enum err_code server_init(struct server *srv, struct err *err)
 		srv->commit_tester == NULL)
 		return err_set(err, ERR_NOMEM, 0, "server");
 	if (srv->pg_upgrade == NULL || srv->backup == NULL || srv->slot_records == NULL ||
-		srv->placeholders == NULL || srv->reader_slots == NULL)
+		srv->placeholders == NULL || srv->reader_slots == NULL || srv->resume == NULL)
 		return err_set(err, ERR_NOMEM, 0, "server");
 	if (srv->slot_reporter == NULL || srv->standby_slots == NULL || srv->progress == NULL)
 		return err_set(err, ERR_NOMEM, 0, "server");

@@ -229,9 +229,10 @@ struct server {
 	struct slots_logical *logical;
 	struct reader_slots *reader_slots;	/* reader_slots.c */
 	struct slot_placeholders *placeholders; /* slot_placeholders.c */
-	struct slot_records *slot_records;	/* slot_records.c */
-	struct slot_reporter *slot_reporter;	/* slot_report.c */
-	struct standby_slots *standby_slots;	/* standby_slots_apply.c */
+	struct slot_resume *resume;
+	struct slot_records *slot_records;   /* slot_records.c */
+	struct slot_reporter *slot_reporter; /* slot_report.c */
+	struct standby_slots *standby_slots; /* standby_slots_apply.c */
 };
 
 /* The caller must first set the fields of struct server that precede `host`. */

@@ -4,12 +4,13 @@ import os
 import subprocess
 
 import psycopg2
+import psycopg2.extras
 import pytest
 
 from features.backup_rig import BOUND, Backups
 from members.cluster import Cluster
-from members.incidents import FastMember, Operator, frozen, pid_of, settings, stop
-from members.logical_slots import PLACEHOLDER_ERROR, PLUGIN, consume, has_placeholder, in_sync, recorded, slots
+from members.incidents import FastMember, Operator, connect, frozen, pid_of, settings, stop
+from members.logical_slots import PLACEHOLDER_ERROR, PLUGIN, consume, has_placeholder, in_sync, log_of, recorded, slots
 from features.pg_upgrade_rig import Upgrade, programs_of
 from basics.util import give_to_pg_user, pg_bin, wait_until
 
@@ -85,6 +86,39 @@ def test_a_failover_keeps_only_the_slots_that_have_no_gap(work):
         assert len(consume(n1, "ahead")) == 1
         op.edit("-s", "slots.absent={type: logical, database: postgres, plugin: %s}" % PLUGIN)
         wait_until(lambda: "absent" in slots(n1), BOUND, "a slot that is defined again is created")
+    finally:
+        c.stop()
+
+
+@contextlib.contextmanager
+def streaming(m, name, lsn):
+    """A consumer that has stored this LSN."""
+    with contextlib.closing(connect(m, connection_factory=psycopg2.extras.LogicalReplicationConnection)) as conn:
+        conn.cursor().start_replication(slot_name=name, start_lsn=lsn)
+        yield
+
+
+def test_a_consumer_that_resumes_past_the_fork_is_stopped_although_the_new_primary_has_written_that_far(work):
+    c = Cluster(work, 2, member=FastMember, ttl=10, retry_timeout=3, postgresql=LOGICAL, slots=defined("whole", "ahead"))
+    n0, n1 = c.members
+    try:
+        c.start()
+        for name in ("whole", "ahead"):
+            copied(c, n0, n1, name)
+        with frozen(pid_of(n0, "walsender")):
+            n0.sql("CREATE TABLE taken_back AS SELECT 1")
+            (received,), = n0.sql("SELECT pg_current_wal_lsn()::text")
+            n0.kill_all()
+        wait_until(n1.is_primary, BOUND, "n1 leads")
+        n1.sql("CREATE TABLE t AS SELECT generate_series(1, 20000)")
+        (fork, end, passed), = n1.sql(f"SELECT pg_last_wal_replay_lsn()::text, pg_current_wal_lsn()::text, pg_current_wal_lsn() > '{received}'")
+        assert passed
+        with streaming(n1, "whole", fork), streaming(n1, "ahead", received):
+            is_lost(c, n1, "ahead", "on this primary")
+        wait_until(lambda: not n1.sql("SELECT 1 FROM pg_replication_slots WHERE active"), BOUND, "the consumers have left")
+        with streaming(n1, "whole", end):
+            wait_until(lambda: not n1.sql("SELECT 1 FROM pg_stat_activity WHERE query ~ 'AS is_[f]irst'"), BOUND, "the agent's watch has ended")
+        assert "whole" in slots(n1) and "slot=whole" not in log_of(n1)
     finally:
         c.stop()
 

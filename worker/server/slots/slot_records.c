@@ -216,7 +216,7 @@ static bool note_missing(const struct server *srv, struct known_slot *e, bool ha
 		r->reported_until_s = now_s + REPORT_S;
 	}
 	e->lost = true;
-	e->diverged = false;
+	e->diverged = e->resumed_ahead = false;
 	e->ahead_lsn = 0;
 	e->dropping_ms = 0;
 	if (has_placeholder || !slot_records_blocks(srv, &e->record))
@@ -259,7 +259,7 @@ static void note_present(struct server *srv, struct known_slot *e, const struct 
 	if (slot->logical && !r->physical)
 		fate = slot_fate(r, &primary, slot->restart_lsn,
 			e->lost && slot_records_blocks(srv, &e->record));
-	if (fate == SLOT_CONTINUES && confirms_unwritten_wal(srv, e, slot))
+	if (fate == SLOT_CONTINUES && (e->resumed_ahead || confirms_unwritten_wal(srv, e, slot)))
 		fate = SLOT_DIVERGED;
 	e->diverged = fate == SLOT_DIVERGED;
 	e->seen_generation = fate == SLOT_CONTINUES ? srv->probe.generation : 0;
@@ -446,6 +446,13 @@ void slot_records_dropping(struct server *srv, const char *name, enum slot_drop 
 		e->lost = true;
 	else if (drop != SLOT_DROP_REDEFINED || !e->configured)
 		e->dropping_ms = clock_boot_ms();
+}
+
+void slot_records_resumed_ahead(struct server *srv, const char *name)
+{
+	struct known_slot *e = find(srv->slot_records, name);
+	if (e != NULL)
+		e->resumed_ahead = true;
 }
 
 void slot_records_promoting(struct server *srv)

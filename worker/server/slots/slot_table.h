@@ -17,6 +17,7 @@ struct known_slot {
 	/* Generation of the postmaster in which this primary last had the slot. */
 	uint64_t seen_generation;
 	bool lost, diverged;
+	bool resumed_ahead;  /* see slot_resume.h */
 	bool configured;     /* the slot was in the setting `slots`, with its present definition */
 	int64_t dropping_ms; /* when the agent decided to drop it; 0 = it has not */
 	/* The slot's confirmed_flush_lsn, if that LSN was past the end of WAL. Otherwise 0. */

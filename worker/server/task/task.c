@@ -18,6 +18,7 @@
 #include "worker/server/health/repair.h"
 #include "worker/server/slots/slot_placeholders.h"
 #include "worker/server/slots/slot_records.h"
+#include "worker/server/slots/slot_resume.h"
 #include "worker/server/slots/slots.h"
 #include "worker/server/task/clone_gate.h"
 #include "worker/server/task/task_demote.h"
@@ -567,6 +568,7 @@ void task_start(struct server *srv, const struct task_order *o)
 	case TASK_PROMOTE:
 		slots_promoting(srv);
 		slot_placeholders_promoting(srv);
+		slot_resume_watch(srv);
 		backup_pause_fetch(srv, true);
 		srv->tasks->promote = (struct seq_promote){ .p = &srv->pg,
 			.lease_until = lease_until,
