@@ -153,6 +153,10 @@ void detect_service(struct explain *ex)
 	if (leads && dc->unlogged.count > 0)
 		condition_holds(&ex->conditions, CONDITION_UNLOGGED_TABLES,
 			.database = dc->unlogged.database, .count = dc->unlogged.count);
+	if (leads && dc->emptied.count > 0 &&
+		!entry_is_ignored(CONDITION_UNLOGGED_TABLES, ex->g->dynamic))
+		condition_holds(&ex->conditions, CONDITION_UNLOGGED_TABLES_EMPTIED,
+			.database = dc->emptied.database, .count = dc->emptied.count);
 	if (pooler_check_fails(&sc->pooler))
 		condition_holds(&ex->conditions, CONDITION_CANNOT_REACH_POOLER,
 			.member = sc->pooler.member, .reason = sc->pooler.reason);

@@ -279,6 +279,22 @@ def test_a_standby_that_lacks_a_library_is_no_candidate(make):
     assert health(op)["failover"]["ok"]
 
 
+def test_unlogged_tables_that_a_switchover_has_emptied(make):
+    c, op = start(make, 2)
+    n0, n1 = c.members
+    n0.sql("CREATE UNLOGGED TABLE carts (id serial); INSERT INTO carts DEFAULT VALUES; CREATE UNLOGGED SEQUENCE numbers")
+    op.finds("unlogged_tables", n0, "database postgres", "SET LOGGED")
+    op.gone("unlogged_tables_emptied")
+    assert op.run("switchover", "--force").returncode == 0
+    op.finds("unlogged_tables_emptied", n1, r"in database postgres .*: 2\)", "TRUNCATE")
+    op.edit("-s", "ignore_conditions=[unlogged_tables]")
+    op.gone("unlogged_tables_emptied")
+    op.edit("-s", "ignore_conditions=null")
+    op.finds("unlogged_tables_emptied", n1, "in database postgres", "TRUNCATE")
+    n1.sql("TRUNCATE carts; ALTER SEQUENCE numbers RESTART WITH 100; CREATE UNLOGGED TABLE later AS SELECT 1")
+    op.gone("unlogged_tables_emptied")
+
+
 def test_unlogged_tables_and_tls_files_are_named_before_they_do_harm(make, pki, work):  # noqa: F811
     key, certificate = (shutil.copy(pki + "/server" + suffix, work) for suffix in (".key", ".crt"))
     os.chmod(key, 0o600)

@@ -37,7 +37,9 @@ static const char outline_sql[] =
 
 /* The first column lists the missing libraries of C functions. It searches the same paths as
  * PostgreSQL, but loads nothing. The second is an SQL statement that tests each collation in use.
- * The third counts the unlogged tables that no extension owns. */
+ * The third counts the unlogged tables that no extension owns. The fourth counts those, and the
+ * unlogged sequences without a table, that a promotion has emptied within the last day: their init
+ * fork is no newer than the timeline's history file. TRUNCATE writes a new init fork. */
 static const char needs_sql[] =
 	"WITH lib AS (SELECT setting AS dir FROM pg_config WHERE name = 'PKGLIBDIR'),"
 	" wanted AS (SELECT DISTINCT probin FROM pg_proc WHERE oid >= 16384 AND prolang = 13)"
@@ -51,7 +53,16 @@ static const char needs_sql[] =
 	"SELECT refobjid FROM pg_depend WHERE refclassid = 'pg_collation'::regclass)),"
 	" (SELECT count(*) FROM pg_class c WHERE relpersistence = 'u' AND relkind = 'r'"
 	" AND NOT EXISTS (SELECT FROM pg_depend WHERE classid = 'pg_class'::regclass"
-	" AND objid = c.oid AND deptype = 'e'))";
+	" AND objid = c.oid AND deptype = 'e')),"
+	" (SELECT count(*) FROM pg_class c, pg_stat_file(CASE WHEN NOT pg_is_in_recovery() THEN"
+	" 'pg_wal/' || left(pg_walfile_name(pg_current_wal_lsn()), 8) || '.history' END, true) h"
+	" WHERE relpersistence = 'u' AND relkind IN ('r', 'S') AND h.modification > now() - '1 day'"
+	"::interval AND CASE WHEN relpersistence = 'u' THEN "
+	"(pg_stat_file(pg_relation_filepath(c.oid)"
+	" || '_init', true)).modification <= h.modification END AND NOT EXISTS (SELECT FROM "
+	"pg_depend"
+	" WHERE classid = 'pg_class'::regclass AND objid = c.oid AND (deptype = 'e'"
+	" OR relkind = 'S' AND deptype IN ('a', 'i'))))";
 
 struct database_check *database_check_new(struct server *srv)
 {
@@ -95,12 +106,11 @@ static void ask(struct database_check *dc, const char *database, const char *sql
 	co_sql(&dc->co, &dc->conn, sql, NULL, 0, SQL_MS);
 }
 
-static void count_unlogged(struct database_check *dc)
+static void count_unlogged(struct database_check *dc, struct unlogged_tables *sum, int column)
 {
-	if (dc->counted.count == 0)
-		utf8_copy(dc->counted.database, sizeof(dc->counted.database),
-			PQgetvalue(dc->names, dc->at, 0));
-	dc->counted.count += strtoll(PQgetvalue(dc->co.res, 0, 2), NULL, 10);
+	if (sum->count == 0)
+		utf8_copy(sum->database, sizeof(sum->database), PQgetvalue(dc->names, dc->at, 0));
+	sum->count += strtoll(PQgetvalue(dc->co.res, 0, column), NULL, 10);
 }
 
 /* Keeps the first fault of a run. The run goes on, because later databases have collations too. */
@@ -133,7 +143,8 @@ static bool is_like_a_checked_one(struct database_check *dc)
 
 static void take_needs(struct database_check *dc)
 {
-	count_unlogged(dc);
+	count_unlogged(dc, &dc->counted, 2);
+	count_unlogged(dc, &dc->counted_emptied, 3);
 	if (!PQgetisnull(dc->co.res, 0, 0))
 		note_lack(dc, "its functions need the library ", PQgetvalue(dc->co.res, 0, 0));
 }
@@ -209,8 +220,10 @@ static void on_run(struct co *co, void *arg)
 			lacks ? PQgetvalue(dc->names, dc->lacking_at, 0) : "");
 		utf8_copy(dc->reason, sizeof(dc->reason), lacks ? dc->lack : "");
 	}
-	if (dc->names != NULL && is_wanted(dc))
+	if (dc->names != NULL && is_wanted(dc)) {
 		dc->unlogged = dc->counted;
+		dc->emptied = dc->counted_emptied;
+	}
 	dc->unfinished = dc->names == NULL || dc->collations_read < PQntuples(dc->names);
 	if (dc->run_generation == dc->generation)
 		collations_end_run(&dc->collations, !dc->unfinished);
@@ -235,7 +248,7 @@ static void begin_after(struct database_check *dc, int64_t age_ms)
 	dc->run_generation = dc->generation;
 	dc->lacking_at = -1;
 	json_object_clear(dc->checked_outlines);
-	dc->counted.count = dc->collations_read = 0;
+	dc->counted.count = dc->counted_emptied.count = dc->collations_read = 0;
 	collations_begin_run(&dc->collations);
 	co_start(&dc->co, &dc->srv->host, run_step, on_run, dc);
 }
@@ -250,10 +263,16 @@ void database_check_follow(struct server *srv, void (*changed)(void *arg), void 
 		srv->g->set.service_check_interval_ms == 0) {
 		dc->generation = srv->host.pg.generation;
 		dc->database[0] = dc->tls_fault[0] = '\0';
-		dc->unlogged.count = 0;
+		dc->unlogged.count = dc->emptied.count = 0;
 		dc->ended_ms = clock_boot_ms() + FIRST_MS - RUN_EVERY_MS;
 		dc->unfinished = false;
 		collations_restart(&dc->collations);
+	}
+	/* A promotion empties the unlogged tables, so it counts as a start. */
+	if (!dc->runs && dc->in_recovery != srv->probe.facts.in_recovery) {
+		if (dc->in_recovery)
+			dc->ended_ms = clock_boot_ms() + FIRST_MS - RUN_EVERY_MS;
+		dc->in_recovery = srv->probe.facts.in_recovery;
 	}
 	collations_follow(&dc->collations);
 	bool failed = dc->database[0] != '\0' || dc->tls_fault[0] != '\0' || dc->unfinished;

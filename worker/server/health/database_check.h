@@ -15,6 +15,7 @@ struct database_check {
 		char database[LIMIT_NAME]; /* first database with unlogged tables */
 		int64_t count;		   /* total over all databases */
 	} unlogged;
+	struct unlogged_tables emptied; /* those that a recent promotion has emptied */
 	struct collations collations;
 	/* private */
 	struct server *srv;
@@ -23,6 +24,8 @@ struct database_check {
 	PGresult *names; /* names of the databases that the current run checks; owned */
 	struct seq_tls_files tls;
 	struct unlogged_tables counted; /* unlogged tables found so far in the current run */
+	struct unlogged_tables counted_emptied;
+	bool in_recovery; /* as last seen between two runs */
 	int at;
 	char outline[17]; /* a hash of what that database needs; "" = it stands for no other */
 	json_t *checked_outlines; /* an object with those that have passed in this run; owned */
