@@ -107,6 +107,19 @@ integration-debs-full: build/module/17/pgregent_commits.so build/module/18/pgreg
 build/module/17/pgregent_commits.so: | $(DEBS)/pg17.ready
 build/module/18/pgregent_commits.so: | $(DEBS)/pg18.ready
 build/module/19/pgregent_commits.so: | $(DEBS)/pg19.ready
+# The test of the grid mounts these over the directories of the servers.
+GRID_MAJORS := 15 17 18 19
+integration-debs-full: grid-extensions
+grid-extensions: $(GRID_MAJORS:%=build/module/%/grid/reporting_worker.so) $(patsubst %,$(DEBS)/%.ready,cron17 cron18 pg17 pg18 pg19 pgbackrest-newest)
+.PHONY: grid-extensions
+$(DEBS)/cron17.ready $(DEBS)/cron18.ready: $(DEBS)/cron%.ready:
+	@mkdir -p $(DEBS)
+	@tests/fetch/unpack-deb.sh $(call SUITE_OF_PG,$*) $(DEBS)/cron$* postgresql-$*-cron >$(DEBS)/cron$*.log 2>&1 || \
+		{ tail -n 20 $(DEBS)/cron$*.log >&2; exit 1; }
+	@touch $@
+build/module/%/grid/reporting_worker.so: tests/integration/grid/reporting_worker.c $(DEBS)/headers%/ready
+	@mkdir -p $(@D)
+	@cc -shared -fPIC -O2 -D_GNU_SOURCE -Wall -Werror -isystem $(DEBS)/headers$*/usr/include/postgresql/$*/server -o $@ $<
 # conda-forge's packages have their headers.
 $(patsubst %,build/module/%/pgregent_commits.so,14 16): build/module/%/pgregent_commits.so: $(DEBS)/pg%.ready $(MODULE_FILES)
 	@tests/fetch/build-module.sh $*
