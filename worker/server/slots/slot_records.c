@@ -346,14 +346,20 @@ static bool deserves_record(const struct server *srv, const struct pg_slot *slot
 	       BY_NAME_FIND(all->managed, all->managed_count, slot->name) == NULL;
 }
 
+/* Whether the data was replaced since a client last streamed from this physical slot. */
+static bool lost_with_data(const struct server *srv, const struct known_slot *e)
+{
+	return slot_place_is_replaced(&e->record.consumed, srv->store->c) &&
+	       !has_streaming_client(&srv->probe.facts, e->record.name);
+}
+
 /* Every member has a declared physical slot, so only new data ends its client's stream. The agent
  * creates the slot again, and the loss is reported until a client streams from it. Returns false if
  * the record is to be forgotten. */
 static bool follow_declared_physical(
 	struct server *srv, struct known_slot *e, const struct pg_slot *slot)
 {
-	if (slot_place_is_replaced(&e->record.consumed, srv->store->c) &&
-		!has_streaming_client(&srv->probe.facts, e->record.name))
+	if (lost_with_data(srv, e))
 		return note_missing(srv, e, false);
 	if (slot != NULL && !slot->logical)
 		note_present(srv, e, slot);
@@ -387,6 +393,9 @@ static bool follow_slot(struct server *srv, struct known_slot *e)
 		return (f->slots_omitted > 0 && p == NULL) || note_missing(srv, e, false);
 	if (slot_is_placeholder(srv, slot))
 		return note_missing(srv, e, true);
+	/* After an undone restore, the slot is back with the old data, but its client is not. */
+	if (e->record.physical && !slot->logical && lost_with_data(srv, e))
+		return note_missing(srv, e, false);
 	/* A physical slot of that name will be dropped, because its definition differs. */
 	if (!slot->logical && p != NULL)
 		return true;
