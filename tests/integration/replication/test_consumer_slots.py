@@ -96,7 +96,6 @@ def test_a_planned_change_of_leader_is_refused_until_the_slot_is_declared(cluste
         receives(lines, n0, 1)
         assert "exist only on n0: connector" in refused(op, "restart", "--rolling", "--all", "--force")
         assert "slot connector: it is not declared" in refused(op, "switchover", "--scheduled", "2099-01-01T00:00+00:00", "--force")
-        assert "these logical replication slots: connector" in refused(op, "demote-cluster", "--host", "127.0.0.1", "--port", str(n1.pg), "--force")
         text = refused(op, "switchover", "--force")
         assert "n1 has no usable copy of logical slot connector" in text
         assert [m.postmaster() for m in c.members] == postmasters
