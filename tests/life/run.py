@@ -54,7 +54,7 @@ def live(seed: int, script: str | None, options: argparse.Namespace) -> Result:
     variation, steps = SCRIPTS[script] if script else (Variation.of(rng).with_load(seed).with_logical_replication(seed),
                                                        [(step, {}) for step in options.do or [None] * options.steps])
     variation = variation.with_both_options(options.fast_failover) if options.fast_failover else variation
-    variation.one_address = options.vip
+    variation.one_address |= options.vip
     variation.busy = variation.busy if options.busy is None else bool(options.busy)
     variation.subscription = variation.subscription if options.subscription is None else bool(options.subscription)
     if options.slot:

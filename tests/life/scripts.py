@@ -1,6 +1,6 @@
 """Lives with fixed steps: the one of `make test`, and sequences that lost data or left the cluster stuck in a release."""
 from basics import servers
-from life import mistakes
+from life import identity, mistakes
 from life.variation import Variation
 
 Script = tuple[Variation, list[tuple[str, dict]]]
@@ -61,6 +61,7 @@ CUTS = script("cut_during_clone", "blackout", "cut_during_clone", ("power_cut", 
               wal_volume=True, tablespace=True, file_system="xfs")
 REBOOTS = script(("reboot", {"leader": True}), ("reboot", {"leader": False}))
 MISTAKES = script(*mistakes.WEIGHTS)
+IDENTITY = script(*identity.WEIGHTS, wal_volume=True, one_address=True)
 SCRIPTS = {"short": SHORT, "cuts": CUTS, "mistakes": MISTAKES, "stops": STOPS, "reboots": REBOOTS, "places": PLACES, "sites": SITES,
-           **REGRESSIONS, **SITE_REGRESSIONS, **COMMIT_REGRESSIONS}
+           "identity": IDENTITY, **REGRESSIONS, **SITE_REGRESSIONS, **COMMIT_REGRESSIONS}
 GROUPS = {"regressions": REGRESSIONS, "site-regressions": SITE_REGRESSIONS, "commit-regressions": COMMIT_REGRESSIONS}

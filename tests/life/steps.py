@@ -10,7 +10,7 @@ from collections.abc import Callable
 import psycopg2
 import yaml
 
-from life import clocks, commands, durability, mistakes
+from life import clocks, commands, durability, identity, mistakes
 from life.application import DATABASE, POOLER, TEMPLATE, Session
 from life.cluster_site import Site
 from life.commands import ALLOW_SLOT_LOSS, Order, was_refused
@@ -24,7 +24,7 @@ Maker = Callable[[Site], Order | None]
 DATABASES_MAX = 3
 
 
-class Life(clocks.Clocks, mistakes.Mistakes, durability.Durability):
+class Life(clocks.Clocks, identity.Identity, mistakes.Mistakes, durability.Durability):
     def __init__(self, site: Site, judge: Judge | None = None, allows: Callable[[str], bool] = lambda name: True) -> None:
         """`allows` limits the steps and commands that are chosen at random."""
         self.site, self.rng, self.judge, self.note, self.allows = site, site.rng, judge or Judge(site), site.transcript.note, allows
@@ -87,7 +87,7 @@ class Life(clocks.Clocks, mistakes.Mistakes, durability.Durability):
             "repository_unreachable": 2, "repository_full": 1, "repository_emptied": 1, "repository_moved": 1, "mistyped_retention": 1,
             "create_database": 3, "drop_database": 2, "dropped_database_restored": 2, "all_machines_lost": 1.5, "majority_lost": 0.7,
             "standby_cluster_and_back": 0.7, "stop_and_start": 3, "new_addresses": 2.5, "second_site": 1.5,
-            "cut_during_clone": 3} | clocks.WEIGHTS | mistakes.WEIGHTS | durability.WEIGHTS
+            "cut_during_clone": 3} | clocks.WEIGHTS | mistakes.WEIGHTS | durability.WEIGHTS | identity.WEIGHTS
         return {name: weight for name, weight in weights.items() if self.allows(name)}
 
     def command_weights(self) -> dict[Maker, float]:

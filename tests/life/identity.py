@@ -1,0 +1,163 @@
+"""The steps in which a path, a port, a machine or an address no longer means what it meant before."""
+import glob
+import os
+import random
+import shutil
+import subprocess
+from collections.abc import Callable
+
+from life.cluster_site import Site
+from life.hosts import Host
+from life.judge import Judge, conditions
+from life.ledger import Violation
+from basics.util import wait_until
+from features.pg_upgrade_rig import programs_of
+
+WEIGHTS = {"disk_mounted_late": 1.5, "other_server_on_port": 1, "node_returns_to_snapshot": 1.5, "all_return_to_snapshots": 1, "clone_boots": 1,
+           "address_taken": 1}
+BOUND = 90
+
+
+def stop_agent(host: Host) -> None:
+    host.transcript.note(f"the agent of {host.name} is stopped")
+    host.terminate_agent()
+    wait_until(lambda: host.agent.poll() is not None, 180, f"the agent of {host.name} exits", 0.2)
+
+
+def copy_disks(source: str, target: str, renamed: tuple[str, str] = ("", "")) -> None:
+    """Of a machine that is off: the images of its volumes, and the directories that they are mounted on."""
+    os.makedirs(target, exist_ok=True)
+    for path in [source + "/etc", source + "/var", *glob.glob(source + "/*.img")]:
+        copy = os.path.join(target, os.path.basename(path).replace(*renamed))
+        shutil.rmtree(copy, ignore_errors=True)
+        subprocess.run(["cp", "-a", "--sparse=always", path, copy], check=True, timeout=300)
+
+
+def take_snapshot(host: Host) -> None:
+    host.transcript.note(f"a snapshot of {host.name} is taken")
+    copy_disks(host.disk, host.disk + "/snapshot")
+
+
+def return_to_snapshot(host: Host) -> None:
+    host.transcript.note(f"{host.name} returns to its snapshot")
+    copy_disks(host.disk + "/snapshot", host.disk)
+    shutil.rmtree(host.disk + "/snapshot")
+
+
+class Identity:
+    site: Site
+    rng: random.Random
+    judge: Judge
+    note: Callable[[str], None]
+    some_member: Callable[[bool], tuple[Host, str] | None]
+    wait_for_votes: Callable[[], None]
+
+    def expect_condition(self, *names: str) -> None:
+        def reported() -> bool:
+            return any(c["name"] in names for c in conditions(self.site.primary_or_none() or self.site.leader))
+        try:
+            wait_until(reported, BOUND, names[0], 1)
+        except AssertionError:
+            raise Violation(f"status does not report {names[0]}") from None
+
+    def disk_mounted_late(self) -> bool:
+        """An empty directory of root covers the data directory, until the agent has tried a base backup."""
+        if not (member := self.some_member(False)):
+            return False
+        host, directory = member
+        stop_agent(host)
+        host.shell(f"install -o postgres -m 600 /dev/null {directory}/only-here; mount -t tmpfs -o mode=755 none {directory}")
+        host.start_agent()
+        self.expect_condition("disk_not_mounted", "operation_fails")
+        host.shell(f"umount -l {directory}")
+        self.judge.settle()
+        if not os.path.exists(host.path_of(directory + "/only-here")):
+            raise Violation(f"the data directory of {host.name} was erased when its disk was mounted")
+        host.shell(f"rm {directory}/only-here")
+        return True
+
+    def other_server_on_port(self) -> bool:
+        if not (member := self.some_member(False)):
+            return False
+        host, programs, other = member[0], programs_of(self.site.major), "/run/postgresql/other"
+        stop_agent(host)
+        host.shell_as_postgres(f"{programs}/initdb -N -A trust {other} >/dev/null; "
+                               f"{programs}/pg_ctl -D {other} -l {other}/log -o '-k /run/postgresql -c shared_buffers=1MB' start >/dev/null")
+        host.start_agent()
+        self.expect_condition("port_in_use")
+        host.shell_as_postgres(f"{programs}/pg_ctl -D {other} stop >/dev/null; rm -r {other}")
+        self.judge.settle()
+        return True
+
+    def node_returns_to_snapshot(self) -> bool:
+        """The other two nodes keep every commit, and the state of the DCS."""
+        site = self.site
+        if len(site.nodes) < 3 or len(site.standbys()) < 2 or not (member := self.some_member(True)):
+            return False
+        self.wait_for_votes()
+        host = member[0]
+        for change in (take_snapshot, return_to_snapshot):
+            host.cut()
+            change(host)
+            host.boot()
+            self.judge.settle()
+        return True
+
+    def all_return_to_snapshots(self) -> bool:
+        """The repository keeps the WAL of the discarded time. The ledger knows no such loss, so none of its clients may write then."""
+        site, v = self.site, self.site.variation
+        if not site.undisturbed() or site.upgrade_open or v.probes or v.busy or v.subscriber or v.subscription or v.second_site_nodes:
+            return False
+        self.wait_for_votes()
+
+        def restart_all(change: Callable[[Host], None]) -> None:
+            for step in (Host.cut, change, Host.boot):
+                for host in site.nodes:
+                    step(host)
+            wait_until(lambda: all("rule=X200" in site.leader.look("why", h.name) for h in site.data_nodes()), 180, "all report the stop", 1)
+            site.leader.must("pgregentctl", "start", site.name, "--timeout", 120)
+        with site.writer.paused():
+            if not site.leader.type("pgregentctl", "stop", site.name, "--force", "--timeout", 120).ok:
+                return False
+            restart_all(take_snapshot)
+            for _ in range(3):
+                site.sql("SELECT pg_create_restore_point('discarded'), pg_switch_wal()")
+            wait_until(lambda: not glob.glob(site.leader.path_of(site.leader.sql("SHOW data_directory")) + "/pg_wal/archive_status/*.ready"),
+                       BOUND, "the archive has the discarded WAL", 0.5)
+            restart_all(return_to_snapshot)
+        self.expect_condition("archive_has_false_wal")
+        site.leader.must("pgregentctl", "backup", "set-aside", site.name, "--force")
+        self.judge.settle()
+        return True
+
+    def clone_boots(self) -> bool:
+        """With another address, and with the commands that its log and a user would think of."""
+        site = self.site
+        if not (member := self.some_member(False)):
+            return False
+        original, clone = member[0], site.new_machine()
+        clone.cut()
+        original.cut()
+        self.note(f"{clone.name} becomes a clone of {original.name}")
+        copy_disks(original.disk, clone.disk, (original.name, clone.name))
+        original.boot()
+        self.judge.settle()
+        clone.boot()
+        wait_until(lambda: clone.agent.poll() is not None, BOUND, "the agent of the clone exits", 0.2)
+        for words in (["move", "--no-start"], ["leave", "--force"]):
+            if (command := clone.type("pgregent", *words)).ok or "is a copy of" not in command.output:
+                raise Violation(f"{command.line} on a clone of {original.name} was not refused: {command.output[-300:]}")
+        site.discard(clone)
+        self.judge.settle()
+        return True
+
+    def address_taken(self) -> bool:
+        site = self.site
+        if not site.variation.one_address or not site.undisturbed():
+            return False
+        other = site.new_machine()
+        other.shell(f"ip address add {site.vip}/24 dev eth0")
+        self.expect_condition("vip_conflict")
+        site.discard(other)
+        self.judge.settle()
+        return True
