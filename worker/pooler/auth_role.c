@@ -44,7 +44,9 @@ struct auth_role {
 /* The route check relies on the agent's database, so that one comes last, and is checked always. */
 static const char databases_sql[] =
 	"SELECT oid, datname, has_database_privilege($1::name, oid, 'CONNECT') AND (datname <>"
-	" current_database() OR to_regnamespace('" LOOKUP_SCHEMA "') IS NOT NULL) FROM pg_database"
+	" current_database() OR to_regnamespace('" LOOKUP_SCHEMA "') IS NOT NULL),"
+	" (SELECT rolcanlogin AND rolconnlimit <> 0 AND coalesce(rolvaliduntil > now(), true)"
+	" FROM pg_roles WHERE rolname = $1::name) FROM pg_database"
 	" WHERE datallowconn AND datconnlimit <> -2 ORDER BY datname = current_database()";
 
 static void run_block(struct auth_role *a, struct pgc *conn, const struct buf *block)
@@ -96,6 +98,16 @@ static void take_result(struct auth_role *a)
 	utf8_copy(a->pass_failure, sizeof(a->pass_failure), text);
 }
 
+/* Without its login, no pooler can admit a new client. */
+static void notice_locked_role(struct auth_role *a)
+{
+	if (!a->role_enabled || PQntuples(a->databases) == 0 ||
+		str_eq(PQgetvalue(a->databases, 0, 3), "t"))
+		return;
+	a->role_enabled = false;
+	event(a->pooler->g, EVENT_POOLER_ROLE_LOCKED, .role = a->pooler->set.user);
+}
+
 /* The section may be removed while a statement runs. */
 static bool pass_holds(struct auth_role *a)
 {
@@ -121,6 +133,7 @@ static void pass_step(struct co *co)
 	if (!pass_holds(a))
 		CO_RETURN(co, false, "no list of databases");
 	a->databases = co_take_rows(co);
+	notice_locked_role(a);
 	for (a->row = 0; a->row < PQntuples(a->databases); a->row++) {
 		if (!needs_preparing(a))
 			continue;
