@@ -7,6 +7,7 @@
 #include <time.h>
 
 #include "common/config/agent_user.h"
+#include "common/config/connection.h"
 #include "common/core/log.h"
 #include "common/core/str.h"
 #include "common/core/text_input.h"
@@ -83,8 +84,7 @@ static const struct opt list_opts[] = { GROUP,
 static const struct opt topology_opts[] = { GROUP, JSON_FORMAT, WATCH2, WATCH, HELP, END };
 static const struct opt format_opts[] = { GROUP, FORMAT, HELP, END };
 static const struct opt connect_opts[] = { GROUP,
-	{ 0, "driver", NULL, true, "libpq|jdbc|pgx|npgsql|node-postgres",
-		"Print only the string of this driver" },
+	{ 0, "driver", NULL, true, CONNECTION_DRIVERS, "Print only the string of this driver" },
 	{ 0, "for", NULL, true, "application|read|direct",
 		"Print only the string for this use, default application" },
 	{ 0, "timeout", NULL, true, NULL,
@@ -151,8 +151,7 @@ static const struct opt psql_opts[] = { GROUP,
 static const struct opt create_app_opts[] = { { 'd', "database", NULL, true, NULL,
 						      "Name of the database, by default NAME" },
 	{ 0, "new-password", NULL, false, NULL, "Replace the password of the existing role" },
-	{ 0, "driver", NULL, true, "libpq|jdbc|pgx|npgsql|node-postgres",
-		"Print the strings of this driver" },
+	{ 0, "driver", NULL, true, CONNECTION_DRIVERS, "Print the strings of this driver" },
 	JSON_FORMAT, HELP, END };
 static const struct opt demote_opts[] = { GROUP, FORCE,
 	{ 0, "host", NULL, true, NULL, "Address of the remote node" },

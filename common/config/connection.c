@@ -1,10 +1,13 @@
 /* The addresses that follow a failover, for each use. See connection.h. */
 #include "common/config/connection.h"
 
+#include <stdio.h>
 #include <string.h>
 
 #include "common/config/load/local.h"
+#include "common/config/load/setting.h"
 #include "common/config/sections/vip.h"
+#include "common/core/hash.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
 
@@ -100,6 +103,18 @@ static json_t *endpoint(const struct layout *l, enum port_kind kind, bool reads)
 		"one_host", one_host != NULL);
 }
 
+void connection_session_database(const char *database, char out[static CONNECTION_DATABASE_BYTES])
+{
+	size_t plain = strspn(
+		database, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-.");
+	if (database[plain] == '\0' && str_format(out, CONNECTION_DATABASE_BYTES,
+					       "%s" CONNECTION_SESSION_SUFFIX, database))
+		return;
+	snprintf(out, CONNECTION_DATABASE_BYTES, "%.*s_%016llx" CONNECTION_SESSION_SUFFIX,
+		plain < 32 ? (int)plain : 32, database,
+		(unsigned long long)hash_add_str(HASH_START, database));
+}
+
 json_t *connection_describe(const json_t *tree, const struct cluster *c)
 {
 	struct err err = ERR_INIT;
@@ -123,6 +138,10 @@ json_t *connection_describe(const json_t *tree, const struct cluster *c)
 		endpoint(&l, pooled ? PORT_WRITE : PORT_POSTGRES, false), "read",
 		endpoint(&l, reads_pooled ? PORT_READ : PORT_POSTGRES, true), "direct",
 		endpoint(&l, PORT_POSTGRES, false));
-	connection_set_strings(connection, &(struct connection_options){ 0 });
+	if (pooled && setting_bool(json_path(tree, "pooler.list_databases"), false))
+		json_object_set_new(json_object_get(connection, "endpoints"), "session",
+			endpoint(&l, PORT_WRITE, false));
+	connection_set_strings(
+		connection, &(struct connection_options){ .only_basic_drivers = true });
 	return connection;
 }

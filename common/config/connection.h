@@ -8,27 +8,39 @@
 /* For how long a client or a pooler waits for a server that does not respond. Drivers and the
  * kernel cannot always tell a lost machine from a busy server, so this must outlast ordinary
  * statements, whatever ttl is. */
-#define CONNECTION_TIMEOUT_S	 65
-#define CONNECTION_TIMEOUT_MAX_S 86400
-#define CONNECTION_CA_FILE	 "postgres-ca.crt"
+#define CONNECTION_TIMEOUT_S	  65
+#define CONNECTION_TIMEOUT_MAX_S  86400
+#define CONNECTION_CA_FILE	  "postgres-ca.crt"
+#define CONNECTION_SESSION_SUFFIX ".session"
+#define CONNECTION_DATABASE_BYTES 64
+/* The values of --driver. */
+#define CONNECTION_DRIVERS                                                                         \
+	"libpq|jdbc|pgx|npgsql|node-postgres|psycopg|asyncpg|sqlalchemy|django|rails|hikaricp|"    \
+	"npgsql-datasource"
 
 struct connection_options {
 	const char *user;     /* NULL = the placeholder USER */
 	const char *password; /* NULL = none in the strings */
 	const char *database; /* NULL = postgres */
 	int timeout_s; /* 0 = the default, and no limit on the statements of direct strings */
+	bool only_basic_drivers; /* which keeps a member's report small */
 };
 
 /* The object "connection" of a member's report, as a new reference:
  *
  *   through_pooler, ca_file, host_name, vip, timeout_s
  *   endpoints: {application, read, direct: {hosts: [{host, port}], through_pooler, one_host}}
+ *              and session, if the pooler serves connection_session_database() there
  *   strings: [{driver, application, read, direct, string, note, tested}]
  *
  * "string" is the released name of "application". A string is null if the driver takes one host
  * and no single address follows a failover. The first entry is that of libpq. The nodes are those
  * of raft.nodes, or else the members of c, which may be NULL. */
 json_t *connection_describe(const json_t *tree, const struct cluster *c);
+
+/* The name under which the pooler's write port serves a database in session pooling: NAME.session.
+ * A name that is too long for that, or needs quotes, is shortened and gets a hash. */
+void connection_session_database(const char *database, char out[static CONNECTION_DATABASE_BYTES]);
 
 /* connection_strings.c. Replaces "strings" and "timeout_s" in such an object. False: it has no
  * endpoints, because a member of release 0.3.0 has reported it. */

@@ -74,38 +74,98 @@ static const char *one_host_advice(const json_t *connection, const char *use)
 			 "switchover then disconnects its clients.";
 }
 
-static void print_use(const json_t *connection, const json_t *entry, const struct use *use)
+static void add_why_none(
+	const json_t *connection, const char *driver, const char *use, struct buf *out)
 {
-	const json_t *endpoint =
-		json_object_get(json_object_get(connection, "endpoints"), use->name);
+	const json_t *endpoint = json_object_get(json_object_get(connection, "endpoints"), use);
+	if (str_eq(driver, "asyncpg"))
+		buf_adds(out, "asyncpg cannot log in as a role with a comma in its name. Choose "
+			      "another name.");
+	else if (json_is_true(json_object_get(endpoint, "one_host")))
+		buf_addf(out,
+			"%s cannot read the name of this database from a string. Use its option "
+			"database.",
+			driver);
+	else
+		buf_addf(out,
+			"%s cannot follow a failover of this cluster, because it takes only one "
+			"host. %s",
+			driver, one_host_advice(connection, use));
+}
+
+static void add_direct_note(const json_t *connection, const char *database, struct buf *note)
+{
+	char session[CONNECTION_DATABASE_BYTES];
+	connection_session_database(database, session);
+	if (json_is_true(json_path(connection, "endpoints.direct.one_host")))
+		return;
+	if (json_is_true(json_path(connection, "endpoints.session.one_host")))
+		buf_addf(note,
+			"A client that takes only one host can run migrations with the string "
+			"application and the database %s.",
+			session);
+	else
+		buf_addf(note, "A client that takes only one host cannot use this list. %s",
+			one_host_advice(connection, "direct"));
+}
+
+static void print_use(
+	const json_t *connection, const json_t *entry, const struct use *use, const char *database)
+{
+	bool is_libpq = str_eq(member_str(entry, "driver"), "libpq");
 	AUTO(buf) note = BUF_INIT(LIMIT_PATH);
-	if (string_of(entry, use->name) == NULL)
+	if (string_of(entry, use->name) == NULL && is_libpq)
 		return;
 	text_print(COLOUR_BOLD, use->name);
-	printf(" (%s)\n%*s", use->purpose, INDENT, "");
-	print_line(string_of(entry, use->name));
-	if (str_eq(use->name, "application") &&
+	printf(" (%s)\n", use->purpose);
+	if (string_of(entry, use->name) == NULL) {
+		add_why_none(connection, member_str(entry, "driver"), use->name, &note);
+	} else {
+		printf("%*s", INDENT, "");
+		print_line(string_of(entry, use->name));
+	}
+	if (note.len == 0 && str_eq(use->name, "application") &&
 		json_is_true(json_object_get(connection, "through_pooler")))
-		buf_adds(&note,
+		buf_addf(&note,
 			"This leads through the pooler, where a SET can reach other clients. Do "
-			"not use it for pg_dump, pg_restore or migrations.");
-	if (str_eq(use->name, "direct") && !json_is_true(json_object_get(endpoint, "one_host")))
-		buf_addf(&note, "A client that takes only one host cannot use this list. %s",
-			one_host_advice(connection, use->name));
+			"not use it for pg_dump, pg_restore or migrations.%s",
+			is_libpq ? " In psycopg 3, set prepare_threshold=None." : "");
+	if (is_libpq && str_eq(use->name, "direct"))
+		add_direct_note(connection, database, &note);
 	print_paragraph(INDENT, &note);
 	printf("\n");
 }
 
-void connect_print_uses(const json_t *connection, const char *driver)
+static void print_other_drivers(void)
+{
+	AUTO(buf) text = BUF_INIT(LIMIT_PATH);
+	buf_adds(&text, "Other drivers need other strings. Add --driver with one of: ");
+	for (const char *c = strchr(CONNECTION_DRIVERS, '|') + 1; *c != '\0'; c++)
+		buf_add(&text, *c == '|' ? ", " : c, *c == '|' ? 2 : 1);
+	buf_adds(&text, ".");
+	print_paragraph(0, &text);
+}
+
+static const json_t *strings_of(const json_t *connection, const char *driver)
 {
 	const json_t *strings = json_object_get(connection, "strings");
 	for (size_t i = 0; i < json_array_size(strings); i++) {
-		const json_t *entry = json_array_get(strings, i);
-		if (!str_eq(member_str(entry, "driver"), driver))
-			continue;
-		for (unsigned k = 0; k < ARRAY_LEN(uses); k++)
-			print_use(connection, entry, &uses[k]);
+		if (str_eq(member_str(json_array_get(strings, i), "driver"), driver))
+			return json_array_get(strings, i);
 	}
+	fail("The members report no string for %s", driver);
+}
+
+void connect_print_uses(const json_t *connection, const char *driver, const char *database)
+{
+	const json_t *entry = strings_of(connection, driver != NULL ? driver : "libpq");
+	for (unsigned i = 0; i < ARRAY_LEN(uses); i++)
+		print_use(connection, entry, &uses[i], database);
+	if (driver != NULL)
+		text_paragraph(COLOUR_NONE, "", 0, member_str(entry, "note"));
+	else
+		print_other_drivers();
+	printf("\n");
 }
 
 static void print_how_to_use(const json_t *connection)
@@ -129,7 +189,7 @@ static void print_all(const json_t *connection)
 {
 	const json_t *strings = json_object_get(connection, "strings");
 	AUTO(buf) limit = BUF_INIT(LIMIT_PATH);
-	connect_print_uses(connection, "libpq");
+	connect_print_uses(connection, NULL, "postgres");
 	print_how_to_use(connection);
 	printf("\n");
 	if (json_path_int(connection, "timeout_s") != 0)
@@ -156,26 +216,19 @@ static void print_all(const json_t *connection)
 /* A script gets the string alone, and a person also its limits. */
 static void print_one(const json_t *connection, const char *driver, const char *use, bool json)
 {
-	const json_t *strings = json_object_get(connection, "strings");
-	for (size_t i = 0; i < json_array_size(strings); i++) {
-		const json_t *entry = json_array_get(strings, i);
-		if (!str_eq(member_str(entry, "driver"), driver))
-			continue;
-		if (string_of(entry, use) == NULL)
-			fail("%s cannot follow a failover of this cluster, because it takes only "
-			     "one "
-			     "host. %s",
-				driver, one_host_advice(connection, use));
-		if (json) {
-			text_print_json(entry, false);
-			return;
-		}
-		print_line(string_of(entry, use));
-		if (isatty(STDOUT_FILENO))
-			text_paragraph(COLOUR_NONE, "", INDENT, member_str(entry, "note"));
+	const json_t *entry = strings_of(connection, driver);
+	AUTO(buf) why = BUF_INIT(LIMIT_PATH);
+	if (string_of(entry, use) == NULL) {
+		add_why_none(connection, driver, use, &why);
+		fail("%s", buf_str(&why));
+	}
+	if (json) {
+		text_print_json(entry, false);
 		return;
 	}
-	fail("The members report no string for %s", driver);
+	print_line(string_of(entry, use));
+	if (isatty(STDOUT_FILENO))
+		text_paragraph(COLOUR_NONE, "", INDENT, member_str(entry, "note"));
 }
 
 json_t *connect_describe(struct ctl *c, const char *scope)
@@ -186,11 +239,12 @@ json_t *connect_describe(struct ctl *c, const char *scope)
 
 void cmd_connect(struct ctl *c, const struct args *a)
 {
-	const struct connection_options options = { .timeout_s = (int)option_seconds(a, "timeout",
-							    CONNECTION_TIMEOUT_MAX_S) };
 	const char *driver = args_value(a, "driver"), *use = args_value(a, "for");
-	json_auto_t *connection = connect_describe(c, source_scope_of(c, a));
 	bool json = str_eq(args_value(a, "format"), "json");
+	const struct connection_options options = { .timeout_s = (int)option_seconds(
+							    a, "timeout", CONNECTION_TIMEOUT_MAX_S),
+		.only_basic_drivers = driver == NULL && !json };
+	json_auto_t *connection = connect_describe(c, source_scope_of(c, a));
 	if (!connection_set_strings(connection, &options)) {
 		if (options.timeout_s != 0 || use != NULL)
 			fail("--timeout and --for need a member that runs this release. Run: "

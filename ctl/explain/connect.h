@@ -5,5 +5,6 @@
 /* The object of common/config/connection.h that the members report, as a new reference. Ends the
  * run if there is none. */
 json_t *connect_describe(struct ctl *c, const char *scope);
-/* One driver's string for each use. */
-void connect_print_uses(const json_t *connection, const char *driver);
+/* One driver's string for each use, and its note. driver NULL: those of libpq, and the names of
+ * the other drivers. */
+void connect_print_uses(const json_t *connection, const char *driver, const char *database);

@@ -64,7 +64,7 @@ static void check_name(const char *what, const char *name)
 	json_auto_t *as_utf8 = json_string(name);
 	AUTO(buf) shown = BUF_INIT(LIMIT_CONFIG_FILE);
 	buf_add_shown(&shown, name);
-	if (name[0] == '\0' || strlen(name) > NAME_BYTES_MAX || !str_is_one_line(name) ||
+	if (name[0] == '\0' || strlen(name) > NAME_BYTES_MAX || !str_eq(buf_str(&shown), name) ||
 		as_utf8 == NULL)
 		fail_usage("Invalid %s name \"%.200s\": 1 to %d bytes of UTF-8 without control "
 			   "characters are allowed.",
@@ -73,6 +73,18 @@ static void check_name(const char *what, const char *name)
 		fail_usage("Invalid %s name \"%s\": pgbouncer and names that begin with pgregent_ "
 			   "are reserved.",
 			what, name);
+}
+
+/* Also without a pooler, because the cluster can get one later. */
+static void check_pooler_can_serve(const char *database)
+{
+	if (str_eq(database, "*") || str_ends(database, CONNECTION_SESSION_SUFFIX))
+		fail_usage(
+			"Invalid database name \"%s\": the pooler takes * for all databases, and "
+			"NAME" CONNECTION_SESSION_SUFFIX
+			" for a session in the database NAME. Choose another one with "
+			"--database.",
+			database);
 }
 
 static void execute(const struct run *r, const char *sql, const char *doing)
@@ -233,7 +245,7 @@ static void print_text(
 	else
 		printf("The strings lack the password, which cannot be shown again; --new-password "
 		       "sets another one.\n\n");
-	connect_print_uses(connection, driver != NULL ? driver : "libpq");
+	connect_print_uses(connection, driver, app->database);
 	if (authority != NULL)
 		printf("Save this as " CONNECTION_CA_FILE
 		       " in the application's working directory:\n\n%s",
@@ -260,6 +272,7 @@ void cmd_create_app(struct ctl *c, const struct args *a)
 	struct run r = { .app = { a->words[0], database != NULL ? database : a->words[0] } };
 	check_name("role", r.app.role);
 	check_name("database", r.app.database);
+	check_pooler_can_serve(r.app.database);
 	const char *scope = source_scope(c, a->word_count > 1 ? a->words[1] : NULL);
 	source_read(c, scope, &v);
 	groups_refuse(&v, "create-app");

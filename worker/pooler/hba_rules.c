@@ -9,12 +9,22 @@
 #include "worker/pooler/parts.h"
 #include "common/config/access/hba.h"
 
+#define PLAIN "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-."
+
+/* network NULL: all addresses. */
+struct rule {
+	const char *type, *databases, *users, *network, *method;
+};
+
+bool hba_is_plain_name(const char *name)
+{
+	return name[strspn(name, PLAIN)] == '\0';
+}
+
 /* Roles of a group (+), files (@), patterns (/) and quoted names are PostgreSQL's alone. */
 static bool is_plain_list(const struct hba_field *f)
 {
-	static const char plain[] =
-		"abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-.,";
-	return !f->has_quotes && f->text[strspn(f->text, plain)] == '\0' &&
+	return !f->has_quotes && f->text[strspn(f->text, PLAIN ",")] == '\0' &&
 	       !str_in_list("samerole", f->text, ',') && !str_in_list("samegroup", f->text, ',');
 }
 
@@ -51,12 +61,38 @@ static bool network_of(const char *address, const char *mask, char out[static 64
 	       str_format(out, 64, "%s/%d", host, (int)length);
 }
 
-/* network NULL: all addresses. */
-static void add_rule(struct buf *out, const char *head, const char *network, const char *method)
+static void add_rule(struct buf *out, const struct rule *r)
 {
-	buf_addf(out, "%s %s %s\n", head, network != NULL ? network : "0.0.0.0/0", method);
-	if (network == NULL)
-		buf_addf(out, "%s ::/0 %s\n", head, method);
+	buf_addf(out, "%s %s %s %s %s\n", r->type, r->databases, r->users,
+		r->network != NULL ? r->network : "0.0.0.0/0", r->method);
+	if (r->network == NULL)
+		buf_addf(out, "%s %s %s ::/0 %s\n", r->type, r->databases, r->users, r->method);
+}
+
+/* PgBouncer matches the name that the client has asked for, so a rule is repeated for the session
+ * name of each database that it matches. */
+static void add_session_rules(struct buf *out, const struct rule *r, json_t *sessions)
+{
+	bool has_sameuser = str_in_list("sameuser", r->databases, ',');
+	const char *database;
+	json_t *session;
+	if (str_in_list("all", r->databases, ','))
+		return;
+	json_object_foreach(sessions, database, session)
+	{
+		struct rule copy = *r;
+		bool is_plain = hba_is_plain_name(database) && !str_eq(database, "all");
+		copy.databases = json_string_value(session);
+		if (is_plain && !str_eq(database, "sameuser") &&
+			str_in_list(database, r->databases, ',')) {
+			add_rule(out, &copy);
+		} else if (has_sameuser && (is_plain || str_eq(r->method, "reject")) &&
+			   (str_in_list("all", r->users, ',') ||
+				   str_in_list(database, r->users, ','))) {
+			copy.users = is_plain ? database : "all";
+			add_rule(out, &copy);
+		}
+	}
 }
 
 /* PostgreSQL would trust the pooler's address, so the client must at least give its password. An
@@ -90,12 +126,11 @@ static bool without_replication(struct hba_field *f)
 }
 
 /* No client of the pooler uses a Unix socket, GSSAPI encryption or physical replication. */
-static void translate_line(const char *line, struct buf *out)
+static void translate_line(const char *line, json_t *sessions, struct buf *out)
 {
 	struct hba_field f[HBA_FIELDS_MAX];
 	unsigned char unused[16];
 	char network[64];
-	AUTO(buf) head = BUF_INIT(LIMIT_CONFIG_FILE);
 	AUTO_FREE char *texts = NULL;
 	unsigned count = hba_split(line, f, &texts);
 	out->failed |= texts == NULL;
@@ -104,7 +139,7 @@ static void translate_line(const char *line, struct buf *out)
 		return;
 	unsigned at = count > 5 && ip_bytes(f[3].text, unused) != 0 ? 5 : 4;
 	if (count <= at || !str_starts(f[0].text, "host")) {
-		add_rule(out, "host all all", NULL, "reject");
+		add_rule(out, &(struct rule){ "host", "all", "all", NULL, "reject" });
 		return;
 	}
 	const char *method = method_of(f[at].text, count > at + 1);
@@ -113,14 +148,16 @@ static void translate_line(const char *line, struct buf *out)
 		     (has_network || str_eq(f[3].text, "all"));
 	if (method != NULL && !exact)
 		return;
-	buf_addf(&head, "%s %s %s", str_ends(f[0].text, "ssl") ? f[0].text : "host",
-		is_plain_list(&f[1]) ? f[1].text : "all", is_plain_list(&f[2]) ? f[2].text : "all");
-	out->failed |= head.failed;
-	add_rule(out, buf_str(&head), has_network ? network : NULL,
-		method != NULL ? method : "reject");
+	const struct rule rule = { .type = str_ends(f[0].text, "ssl") ? f[0].text : "host",
+		.databases = is_plain_list(&f[1]) ? f[1].text : "all",
+		.users = is_plain_list(&f[2]) ? f[2].text : "all",
+		.network = has_network ? network : NULL,
+		.method = method != NULL ? method : "reject" };
+	add_rule(out, &rule);
+	add_session_rules(out, &rule, sessions);
 }
 
-void hba_translate(const json_t *rules, const char *own_role, struct buf *out)
+void hba_translate(const json_t *rules, const char *own_role, json_t *sessions, struct buf *out)
 {
 	AUTO(buf) own = BUF_INIT(LIMIT_PATH);
 	pooler_certificate_rule(own_role, &own);
@@ -134,6 +171,6 @@ void hba_translate(const json_t *rules, const char *own_role, struct buf *out)
 	for (size_t i = 0; i < json_array_size(lines); i++) {
 		const char *line = json_string_value(json_array_get(lines, i));
 		if (!str_eq(line, buf_str(&own)))
-			translate_line(line, out);
+			translate_line(line, sessions, out);
 	}
 }

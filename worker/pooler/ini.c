@@ -23,7 +23,8 @@
 #define USERS_FILE	  "pgbouncer-users.txt"
 #define HBA_FILE	  "pgbouncer-hba.conf"
 #define LISTED_MAX	  1000
-#define INI_BYTES	  (768 * 1024)
+#define INI_BYTES	  (2048 * 1024)
+#define SESSIONS_MAX	  10 /* for each database; limit_connections does not count them */
 #define MARK_PREFIX	  "pgregent-"
 #define MARK_DATA	  "_"
 #define MARK_RESTART_PART (sizeof(MARK_PREFIX) - 1 + 8)
@@ -133,9 +134,48 @@ static void add_timeouts(const struct pool *pool, struct buf *out)
 
 static bool is_plain_name(const char *name)
 {
-	static const char plain[] =
-		"abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-.";
-	return name != NULL && name[strspn(name, plain)] == '\0' && !str_eq(name, "pgbouncer");
+	return name != NULL && hba_is_plain_name(name) && !str_eq(name, "pgbouncer");
+}
+
+/* A database that really has such a name keeps it. */
+json_t *ini_session_names(const json_t *databases)
+{
+	json_auto_t *taken = json_object();
+	json_t *sessions = json_object();
+	char session[CONNECTION_DATABASE_BYTES];
+	for (size_t i = 0; i < json_array_size(databases); i++)
+		json_object_set_new(
+			taken, json_string_value(json_array_get(databases, i)), json_true());
+	for (size_t i = 0; i < json_array_size(databases) && i < LISTED_MAX; i++) {
+		const char *name = json_string_value(json_array_get(databases, i));
+		if (name == NULL || !str_is_one_line(name))
+			continue;
+		connection_session_database(name, session);
+		if (json_object_get(taken, session) != NULL)
+			continue;
+		json_object_set_new(taken, session, json_true());
+		json_object_set_new(sessions, name, json_string(session));
+	}
+	return sessions;
+}
+
+static json_t *sessions_of(const struct pool *pool)
+{
+	return pool->pooler->set.list_databases ? pool->route.sessions : NULL;
+}
+
+bool ini_is_session_database(const struct pool *pool, const char *name)
+{
+	const char *database;
+	json_t *session;
+	if (!str_ends(name, CONNECTION_SESSION_SUFFIX))
+		return false;
+	json_object_foreach(sessions_of(pool), database, session)
+	{
+		if (str_eq(json_string_value(session), name))
+			return true;
+	}
+	return false;
 }
 
 /* auth_user stands in the line of each database, because a reload changes it only there. */
@@ -147,6 +187,20 @@ static void add_database(const struct pool *pool, const char *name, struct buf *
 	buf_adds(out, " connect_query='");
 	add_server_timeouts(pool, out);
 	buf_adds(out, "'");
+}
+
+/* One more connection looks up the password of the next client. */
+static void add_session_databases(const struct pool *pool, struct buf *out)
+{
+	const char *database;
+	json_t *session;
+	json_object_foreach(sessions_of(pool), database, session)
+	{
+		add_database(pool, json_string_value(session), out);
+		buf_addf(out, " pool_mode=session pool_size=%d max_db_connections=%d dbname=",
+			SESSIONS_MAX, SESSIONS_MAX + 1);
+		buf_add_quoted(out, '\'', database);
+	}
 }
 
 /* template1 has no auth_user: even a failed login would leave a connection to it, which blocks
@@ -167,6 +221,7 @@ static void add_databases(const struct pool *pool, struct buf *out)
 		else
 			wildcard = true;
 	}
+	add_session_databases(pool, out);
 	if (wildcard)
 		add_database(pool, "*", out);
 }
@@ -192,7 +247,8 @@ static void render_hba(const struct pool *pool, struct buf *out)
 		: pl->g->set.standby_cluster ? "standby_leader"
 					     : "primary";
 	if (pl->set.use_pg_hba)
-		hba_translate(conf_role_list(pl->pg->pg, "pg_hba", role), pl->set.user, out);
+		hba_translate(conf_role_list(pl->pg->pg, "pg_hba", role), pl->set.user,
+			sessions_of(pool), out);
 }
 
 static void render_ini(const struct pool *pool, struct buf *out)

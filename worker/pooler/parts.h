@@ -13,6 +13,9 @@
 void route_init(struct pool *pool);
 void route_choose(struct pool *pool);  /* the cluster or the notices have changed */
 void route_recheck(struct pool *pool); /* the settings have changed */
+/* Prepares a login with the pooler's role, as PgBouncer makes it. */
+MUST_USE bool route_configure(const struct pool *pool, const struct pool_server *server,
+	const char *database, const char *options, struct pgc *conn);
 
 /* pool.c */
 void pool_start(struct pool *pool);
@@ -32,6 +35,7 @@ void pool_inspect_step(struct co *co);
 void pool_count_step(struct co *co);
 void pool_pause_step(struct co *co);
 void pool_reload_step(struct co *co);
+void pool_reconnect_step(struct co *co);
 void pool_resume_step(struct co *co);
 void pool_sample_step(struct co *co);
 int pool_clients_of(const PGresult *pools);   /* of SHOW POOLS */
@@ -41,6 +45,15 @@ const char *console_cell(const PGresult *rows, int row, const char *column); /* 
 
 /* old_connections.c. servers: the result of SHOW SERVERS. */
 void old_connections_end(struct pool *pool, const PGresult *servers);
+
+/* stale_servers.c */
+void stale_servers_init(struct pool *pool);
+void stale_servers_examine(struct pool *pool, const PGresult *servers); /* of SHOW SERVERS */
+void stale_servers_take_role_settings(struct pool *pool, const char *fingerprint);
+bool stale_servers_due(const struct pool *pool);
+/* The next command for the admin console, while one is due. */
+void stale_servers_take_command(struct pool *pool, struct buf *out);
+void stale_servers_forget(struct pool *pool);
 
 /* lost_poolers.c */
 void lost_poolers_start(struct pooler *pl);
@@ -59,6 +72,9 @@ bool ini_names_files(const struct pool *pool);
 bool ini_needs_restart(const char *loaded, const char *wanted);
 MUST_USE enum err_code ini_write(const struct pool *pool, struct err *err);
 MUST_USE bool ini_path(const struct pool *pool, char out[static LIMIT_PATH]);
+/* For route.sessions: a new object with the databases that get a name for session pooling. */
+json_t *ini_session_names(const json_t *databases);
+bool ini_is_session_database(const struct pool *pool, const char *name);
 /* The user's value of a parameter as it is written, else `otherwise`. */
 const char *ini_parameter(const struct pool *pool, const char *name, const char *otherwise,
 	char out[static LIMIT_PATH]);
@@ -67,8 +83,10 @@ const char *ini_parameter(const struct pool *pool, const char *name, const char 
 co_fn drain_next_step(const struct pool *pool, int64_t now_ms);
 void pool_drain_step(struct co *co);
 
-/* hba_rules.c. rules: the list postgresql.pg_hba. own_role may log in from anywhere. */
-void hba_translate(const json_t *rules, const char *own_role, struct buf *out);
+/* hba_rules.c. rules: the list postgresql.pg_hba. own_role may log in from anywhere. sessions:
+ * as in struct route, or NULL; the rules of a database also apply to its name there. */
+void hba_translate(const json_t *rules, const char *own_role, json_t *sessions, struct buf *out);
+bool hba_is_plain_name(const char *name); /* PgBouncer's files need no quotes for it */
 
 /* limits.c. The value of max_db_connections; 0 = no limit. */
 int limits_per_database(const struct pool *pool);

@@ -185,6 +185,9 @@ static co_fn next_step(struct pool *pool, int64_t now_ms)
 		return pool_deadline_step;
 	if (sample_wanted(pool) && now_ms >= pool->sampled_ms + SAMPLE_MS)
 		return pool_sample_step;
+	if (!paused && !notices_any(pool->pooler) && stale_servers_due(pool) &&
+		now_ms >= pool->stale.retry_ms)
+		return pool_reconnect_step;
 	return now_ms >= pool->counted_ms + COUNT_MS ? pool_count_step : NULL;
 }
 

@@ -12,6 +12,7 @@ static void activate(struct pooler *pl)
 		pool->kind = kind;
 		route_init(pool);
 		session_check_init(pool);
+		stale_servers_init(pool);
 		pool_start(pool);
 	}
 	lost_poolers_start(pl);
@@ -45,6 +46,7 @@ void pooler_reload(struct pooler *pl)
 		struct pool *pool = &pl->pools[kind];
 		pool->reload_due |= pool_wanted(pool) && ini_names_files(pool);
 		pool->retry_ms = 0;
+		pool->stale.all_due = true;
 		json_decref(pool->bad_parameters);
 		pool->bad_parameters = NULL;
 		pool_wake(pool);

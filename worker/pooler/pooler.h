@@ -7,6 +7,7 @@
  *   steps.c      carries out that step, through the supervisor and PgBouncer's admin console
  *   session_check.c  opens a session through the TCP port, as a client would
  *   old_connections.c  ends PgBouncer's connections to a former leader or a lost replica
+ *   stale_servers.c  replaces its connections after a migration or ALTER ROLE ... SET
  *   lost_poolers.c  ends the local server's sessions from the pooler of a lost machine
  *   silent_peers.c  asks the kernel which machines do not respond
  *   ini.c        writes PgBouncer's files
@@ -50,6 +51,7 @@ struct route {
 	bool has_only_old_function; /* `server` lacks the views of lookup.h */
 	/* Of `server`, with limit_connections or list_databases. */
 	json_t *databases; /* their names, sorted; NULL = not known */
+	json_t *sessions;  /* of the write port: the name for session pooling of each database */
 	int max_connections;
 	/* private */
 	struct pool_server checked;
@@ -115,6 +117,18 @@ struct pool {
 		char member[LIMIT_NAME]; /* the server in the loaded file; "" = not known */
 		bool needs_restart;	 /* nothing else can end them */
 	} old;
+	struct stale_servers {
+		struct co co;
+		struct pool *pool;
+		struct pgc conn;
+		char database[LIMIT_NAME]; /* the one that is being examined */
+		int64_t asked_ms;
+		/* Objects with the names of databases as keys. */
+		json_t *unexamined, *fingerprints, *unreadable, *due;
+		char role_settings[32]; /* their fingerprint; "" = not known */
+		bool all_due;
+		int64_t retry_ms;
+	} stale;
 	struct pool_step {
 		struct co co;
 		struct pool *pool;

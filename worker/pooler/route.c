@@ -32,10 +32,12 @@
 		KEEPALIVE_IDLE_S) " -c tcp_keepalives_interval=1 -c "                              \
 				  "tcp_keepalives_count=" DEFAULT_AS_TEXT(KEEPALIVE_COUNT)
 
+#define ROLE_SETTINGS_SQL                                                                          \
+	"(SELECT coalesce(sum(hashtext(s::text)), 0) FROM pg_catalog.pg_db_role_setting s)"
 #define CHECK_SQL                                                                                  \
 	"SELECT pg_catalog.pg_is_in_recovery(),"                                                   \
 	" (extract(epoch FROM pg_catalog.pg_postmaster_start_time()) * 1000000)::bigint,"          \
-	" " ADMITS_CLIENTS_SQL ", " LOOKUP_KIND_SQL
+	" " ADMITS_CLIENTS_SQL ", " LOOKUP_KIND_SQL ", " ROLE_SETTINGS_SQL
 #define CHECK_WITH_DATABASES_SQL                                                                   \
 	CHECK_SQL ", pg_catalog.current_setting('max_connections'), (SELECT"                       \
 		  " pg_catalog.json_agg(datname ORDER BY datname) FROM pg_catalog.pg_database"     \
@@ -271,9 +273,13 @@ static void take_databases(struct pool *pool, const PGresult *res)
 {
 	struct route *r = &pool->route;
 	int64_t max_connections = 0;
-	if (PQnfields(res) != 6 || !str_to_i64(PQgetvalue(res, 0, 4), &max_connections))
+	if (PQnfields(res) != 7 || !str_to_i64(PQgetvalue(res, 0, 5), &max_connections))
 		return;
-	json_t *databases = json_read_repaired(PQgetvalue(res, 0, 5));
+	json_t *databases = json_read_repaired(PQgetvalue(res, 0, 6));
+	if (pool->kind == POOL_WRITE && !json_equal(databases, r->databases)) {
+		json_decref(r->sessions);
+		r->sessions = ini_session_names(databases);
+	}
 	if (max_connections != r->max_connections || !json_equal(databases, r->databases))
 		pool_wake(pool);
 	json_decref(r->databases);
@@ -416,7 +422,7 @@ static void on_checked(
 		return;
 	}
 	forget_refusals(pool);
-	bool answered = f == PGC_OK && PQntuples(res) == 1 && PQnfields(res) >= 4 &&
+	bool answered = f == PGC_OK && PQntuples(res) == 1 && PQnfields(res) >= 5 &&
 			str_to_i64(PQgetvalue(res, 0, 1), &started_us);
 	bool needs_primary = pool->kind == POOL_WRITE && !pool->pooler->g->set.standby_cluster;
 	bool admits = answered && str_eq(PQgetvalue(res, 0, 2), "t");
@@ -432,6 +438,7 @@ static void on_checked(
 	if (good && held == NULL && answered) {
 		take_lookup(pool, res);
 		take_databases(pool, res);
+		stale_servers_take_role_settings(pool, PQgetvalue(res, 0, 4));
 	}
 	if (good && held == NULL)
 		passed(pool, started_us);
@@ -444,22 +451,21 @@ static void on_checked(
 	route_choose(pool);
 }
 
-static bool set_parameters(struct pool *pool)
+bool route_configure(const struct pool *pool, const struct pool_server *server,
+	const char *database, const char *options, struct pgc *conn)
 {
 	const struct pooler_settings *set = &pool->pooler->set;
-	struct route *r = &pool->route;
-	const char *const words[][2] = { { "host", r->checked.host }, { "port", r->checked.port },
-		{ "user", set->user }, { "password", set->password },
-		{ "dbname", pool->pooler->pg->database }, { "sslmode", set->sslmode },
-		{ "sslrootcert", set->sslrootcert }, { "sslcert", set->sslcert },
-		{ "sslkey", set->sslkey }, { "options", CHECK_OPTIONS },
+	const char *const words[][2] = { { "host", server->host }, { "port", server->port },
+		{ "user", set->user }, { "password", set->password }, { "dbname", database },
+		{ "sslmode", set->sslmode }, { "sslrootcert", set->sslrootcert },
+		{ "sslcert", set->sslcert }, { "sslkey", set->sslkey }, { "options", options },
 		{ "gssencmode", "disable" }, { "application_name", "pgregent pooler check" } };
 	struct pgc_params params = { .count = 0 };
 	bool ok = true;
 	for (unsigned i = 0; ok && i < ARRAY_LEN(words); i++)
 		ok = !pgc_knows(words[i][0]) || pgc_params_set(&params, words[i][0], words[i][1]);
-	r->conn.names = http_dns(pool->pooler->g->http);
-	ok = ok && pgc_configure(&r->conn, &params);
+	conn->names = http_dns(pool->pooler->g->http);
+	ok = ok && pgc_configure(conn, &params);
 	pgc_params_done(&params);
 	return ok;
 }
@@ -482,7 +488,9 @@ static void check(struct loop *l, void *arg)
 	const struct pooler_settings *set = &pool->pooler->set;
 	const char *sql = set->limit_connections || set->list_databases ? CHECK_WITH_DATABASES_SQL
 									: CHECK_SQL;
-	if ((r->conn.state == PGC_CLOSED && !set_parameters(pool)) ||
+	if ((r->conn.state == PGC_CLOSED &&
+		    !route_configure(pool, &r->checked, pool->pooler->pg->database, CHECK_OPTIONS,
+			    &r->conn)) ||
 		pgc_exec_prepared(&r->conn, "route", sql, clock_boot_ms() + CHECK_TIMEOUT_MS,
 			on_checked, pool, &err) != ERR_OK)
 		check_in(pool, CHECK_MS);

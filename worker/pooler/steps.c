@@ -130,7 +130,8 @@ static void take_sample(struct pool *pool, const PGresult *rows)
 	bool stays = pool_notice_of(pool) != NULL;
 	json_array_clear(pool->backends);
 	for (int row = 0; !sessions && row < PQntuples(rows); row++) {
-		if (stays || str_eq(console_cell(rows, row, "close_needed"), "1"))
+		if ((stays || str_eq(console_cell(rows, row, "close_needed"), "1")) &&
+			!ini_is_session_database(pool, console_cell(rows, row, "database")))
 			json_array_append_new(pool->backends,
 				json_pack("{s:i,s:s}", "pid",
 					number_of(console_cell(rows, row, "remote_pid")), "user",
@@ -276,6 +277,12 @@ void pool_count_step(struct co *co)
 	CO_WAIT(co);
 	REQUIRE_RESPONSE(co);
 	take_counts(pool, co->res);
+	if (pool->version >= 12100 && pool->servers > 0) {
+		command(step, "SHOW SERVERS");
+		CO_WAIT(co);
+		REQUIRE_RESPONSE(co);
+		stale_servers_examine(pool, co->res);
+	}
 	if (strstr(pool->check.failure, "max_client_conn") == NULL) {
 		pool->holder.count = 0;
 		CO_RETURN(co, true, "counted");
@@ -324,6 +331,41 @@ void pool_pause_step(struct co *co)
 	CO_WAIT(co);
 	REQUIRE_RESPONSE(co);
 	take_counts(pool, co->res);
+	restore_pool_size(step);
+	CO_WAIT(co);
+	REQUIRE_RESPONSE(co);
+	CO_END(co);
+}
+
+static void reconnect_next(struct pool_step *step)
+{
+	AUTO(buf) sql = BUF_INIT(LIMIT_PATH);
+	stale_servers_take_command(step->pool, &sql);
+	command(step, buf_str(&sql));
+}
+
+/* RECONNECT interrupts logins as a pause does, so it waits for them in the same way. Nothing is
+ * urgent here, so the step is put off if they do not end. */
+void pool_reconnect_step(struct co *co)
+{
+	STEP(co);
+	CO_BEGIN(co);
+	step->until_ms = clock_boot_ms() + LOGINS_MS;
+	command(step, "SET default_pool_size = 1");
+	CO_WAIT(co);
+	REQUIRE_RESPONSE(co);
+	while (stale_servers_due(pool) && !pool_must_wait(pool) &&
+		clock_boot_ms() < step->until_ms) {
+		command(step, "SHOW POOLS");
+		CO_WAIT(co);
+		REQUIRE_RESPONSE(co);
+		if (sum_of(co->res, "sv_login") > 0)
+			co_sleep(co, POLL_MS);
+		else
+			reconnect_next(step);
+		CO_WAIT(co);
+	}
+	pool->stale.retry_ms = clock_boot_ms() + LOGINS_MS;
 	restore_pool_size(step);
 	CO_WAIT(co);
 	REQUIRE_RESPONSE(co);

@@ -8,6 +8,7 @@
 
 #include "common/config/connection.h"
 #include "common/config/load/shared.h"
+#include "common/core/buf.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
 
@@ -75,7 +76,7 @@ static void each_use_has_hosts_that_follow_a_failover(void **state)
 		{ "{" POOLER_VIP "," NAME "}",
 			{ "@db.example.org:6432" POOLED "10&", "@db.example.org:6433" POOLED,
 				"@" NODES("5432") WRITES },
-			"yy-" },
+			"yyy" },
 		{ "{" NAME "}",
 			{ "@db.example.org:5432," NODES("5432") WRITES, "@" NODES("5432") READS,
 				"@db.example.org:5432," NODES("5432") WRITES },
@@ -140,7 +141,54 @@ static void a_login_is_escaped_for_each_driver(void **state)
 	assert_has(string_of(c, "npgsql", "direct"),
 		";Username=a@b;Password=\"p&;\"\"\";Database=d/b;");
 	assert_has(string_of(c, "node-postgres", "direct"),
-		"%22@/d%2Fb?host=fd00::10&port=5432&sslmode");
+		"%22@/d/b?host=fd00::10&port=5432&sslmode");
+	assert_has(string_of(c, "sqlalchemy", "direct"), "@[fd00::10]:5432/?dbname=d%2Fb&");
+	assert_has(string_of(c, "django", "direct"),
+		"\"PASSWORD\": \"p&;\\\"\", \"HOST\": \"fd00::10\", \"PORT\": \"5432\"");
+}
+
+static void a_name_that_node_postgres_would_misread_is_not_printed(void **state)
+{
+	static const char *const rows[][2] = { { "a+b c", ":5432/a+b%20c?" }, { "a#b", NULL },
+		{ "a?b", NULL }, { "a/../b", NULL }, { ".", NULL }, { "own#", ":5432/?" } };
+	json_auto_t *c = describe("{" VIP "}");
+	(void)state;
+	for (unsigned i = 0; i < ARRAY_LEN(rows); i++) {
+		assert_true(connection_set_strings(
+			c, &(struct connection_options){ .user = "own#", .database = rows[i][0] }));
+		if (rows[i][1] != NULL)
+			assert_has(string_of(c, "node-postgres", "direct"), rows[i][1]);
+		else
+			assert_null(string_of(c, "node-postgres", "direct"));
+	}
+}
+
+static void a_data_source_of_npgsql_chooses_the_server_in_code(void **state)
+{
+	json_auto_t *c = describe("{" POOLER "}");
+	(void)state;
+	assert_true(connection_set_strings(c, &(struct connection_options){ 0 }));
+	assert_has(string_of(c, "npgsql", "direct"), ";Target Session Attributes=primary;");
+	assert_null(strstr(string_of(c, "npgsql-datasource", "direct"), "Session Attributes"));
+	assert_has(string_of(c, "npgsql-datasource", "direct"),
+		"\").BuildMultiHost().WithTargetSession(TargetSessionAttributes.Primary)");
+	assert_has(string_of(c, "npgsql-datasource", "application"), "\").Build()");
+}
+
+static void each_value_of_the_option_driver_has_a_string(void **state)
+{
+	json_auto_t *c = describe("{" POOLER_VIP "}");
+	AUTO(buf) names = BUF_INIT(1024);
+	(void)state;
+	assert_true(connection_set_strings(c, &(struct connection_options){ 0 }));
+	for (size_t i = 0; i < json_array_size(json_object_get(c, "strings")); i++) {
+		const char *driver =
+			json_path_str(json_array_get(json_object_get(c, "strings"), i), "driver");
+		buf_addf(&names, "%s%s", i > 0 ? "|" : "", driver);
+		for (unsigned k = 0; k < ARRAY_LEN(uses); k++)
+			assert_has(string_of(c, driver, uses[k]), "postgres-ca.crt");
+	}
+	assert_string_equal(buf_str(&names), CONNECTION_DRIVERS);
 }
 
 static void the_report_of_an_earlier_release_stays(void **state)
@@ -158,6 +206,9 @@ int main(void)
 		cmocka_unit_test(each_use_has_hosts_that_follow_a_failover),
 		cmocka_unit_test(limits_exceed_a_minute_unless_they_are_chosen),
 		cmocka_unit_test(a_login_is_escaped_for_each_driver),
+		cmocka_unit_test(a_name_that_node_postgres_would_misread_is_not_printed),
+		cmocka_unit_test(a_data_source_of_npgsql_chooses_the_server_in_code),
+		cmocka_unit_test(each_value_of_the_option_driver_has_a_string),
 		cmocka_unit_test(the_report_of_an_earlier_release_stays),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);

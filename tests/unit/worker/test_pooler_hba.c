@@ -47,15 +47,41 @@ static void translations(void **state)
 	for (unsigned i = 0; i < ARRAY_LEN(rows); i++) {
 		AUTO(buf) text = BUF_INIT(4096);
 		json_auto_t *rules = json_pack("[s]", rows[i][0]);
-		hba_translate(rules, "pool", &text);
+		hba_translate(rules, "pool", NULL, &text);
 		const char *start = strstr(buf_str(&text), own);
 		assert_non_null(start);
 		assert_string_equal(start + strlen(own), rows[i][1]);
 	}
 }
 
+static void rules_also_apply_to_the_names_for_sessions(void **state)
+{
+	static const char *const expected[][2] = {
+		{ "host all bob ::1/128 md5", "host all bob ::1/128 md5\n" },
+		{ "host other bob ::1/128 md5", "host other bob ::1/128 md5\n" },
+		{ "host x,shop bob ::1/128 reject",
+			"host x,shop bob ::1/128 reject\nhost shop.session bob ::1/128 reject\n" },
+		{ "host sameuser all ::1/128 md5",
+			"host sameuser all ::1/128 md5\nhost shop.session shop ::1/128 md5\n" },
+		{ "host sameuser bob ::1/128 md5", "host sameuser bob ::1/128 md5\n" },
+		{ "host sameuser all ::1/128 reject",
+			"host sameuser all ::1/128 reject\nhost shop.session shop ::1/128 reject\n"
+			"host a_1.session all ::1/128 reject\n" },
+	};
+	json_auto_t *sessions =
+		json_pack("{s:s,s:s}", "shop", "shop.session", "a b", "a_1.session");
+	(void)state;
+	for (unsigned i = 0; i < ARRAY_LEN(expected); i++) {
+		AUTO(buf) text = BUF_INIT(4096);
+		json_auto_t *rules = json_pack("[s]", expected[i][0]);
+		hba_translate(rules, "pool", sessions, &text);
+		assert_string_equal(strstr(buf_str(&text), "::/0 md5\n") + 9, expected[i][1]);
+	}
+}
+
 int main(void)
 {
-	const struct CMUnitTest tests[] = { cmocka_unit_test(translations) };
+	const struct CMUnitTest tests[] = { cmocka_unit_test(translations),
+		cmocka_unit_test(rules_also_apply_to_the_names_for_sessions) };
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }
