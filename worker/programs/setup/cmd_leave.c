@@ -418,7 +418,9 @@ static enum err_code await_rotation(
 	if (end_all_sessions(s, e, name, err) != ERR_OK)
 		return err->code;
 	printf("The access of %s has ended. All tokens are revoked. If its agent still runs, stop "
-	       "it.\nIf Prometheus or HAProxy lists it, repeat pgregentctl generate.\n",
+	       "it.\nIf Prometheus or HAProxy lists it, repeat pgregentctl generate.\n"
+	       "Replace connection strings that list the nodes with those of pgregentctl "
+	       "connect.\n",
 		name);
 	return ERR_OK;
 }
