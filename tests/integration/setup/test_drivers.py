@@ -78,8 +78,8 @@ def test_each_driver_survives_the_loss_of_the_leader(machines, work, vip, pooler
     assert all(("6432" in string) == pooler for string in [*to_vip.values(), *to_all_nodes.values()])
     wait_holder(machines, first, vip)
     trusted, reading, direct = second.disk + STATE, printed_strings(first, use="read"), printed_strings(first, TIMEOUT_S, "direct")
-    assert ("node-postgres" in reading, "node-postgres" in direct) == (pooler, not pooler)
-    assert all("6433" in string for string in reading.values()) == pooler and not any("643" in string for string in direct.values())
+    assert ("node-postgres" in reading, ":6432/postgres.session" in direct["node-postgres"]) == (pooler, pooler)
+    assert all("6433" in string for string in reading.values()) == pooler and not any("643" in direct[d] for d in direct.keys() - {"node-postgres"})
     check_reads_reach_a_replica(reading, trusted)
 
     with contextlib.ExitStack() as stack:

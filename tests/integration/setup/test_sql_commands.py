@@ -97,6 +97,7 @@ def check_refusals(leader, replica):
     for words, status, reason in ((["theirs", "--new-password"], 1, "create-app has not created it"), (["postgres"], 1, "has not created it"),
                                   (["new", "--database", "their_data"], 1, "belongs to the role theirs"), (["pg_x"], 1, "reserved"),
                                   (["pgbouncer"], 2, "reserved"), (["x" * 64], 2, "1 to 63 bytes"), (["a\nb"], 2, "control characters"),
+                                  (["a\x85b"], 2, "control characters"), (["*"], 2, "all databases"), (["a.session"], 2, "for a session"),
                                   ([""], 2, "1 to 63 bytes"), ([], 2, "Missing argument 'NAME'")):
         done = replica.run("pgregentctl", "create-app", *words)
         assert done.returncode == status and reason in done.stderr, (words, done)

@@ -16,11 +16,13 @@ from namespaces.machines import PASSWORD, Machine
 
 SOURCES = os.path.join(ROOT, "tests/integration/drivers")
 BUILT = os.path.join(ROOT, "build/debs/drivers")
+# These options save CPU time, which the cluster on the same machine needs.
+JAVA = ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData"]
+# These have their programs in frameworks.py.
+FRAMEWORKS = {"psycopg", "asyncpg", "sqlalchemy", "django", "rails", "hikaricp"}
 PROGRAMS = {
     "libpq": [sys.executable, SOURCES + "/client.py"],
-    # These options save CPU time, which the cluster on the same machine needs.
-    "jdbc": ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData", "-cp", f"{BUILT}:{BUILT}/usr/share/java/postgresql.jar",
-             "Client"],
+    "jdbc": [*JAVA, "-cp", f"{BUILT}:{BUILT}/usr/share/java/postgresql.jar", "Client"],
     "pgx": [BUILT + "/pgx-client"],
     "node-postgres": ["node", SOURCES + "/client.js"],
 }
@@ -28,10 +30,10 @@ FIRST_NUMBERS = itertools.count(0, 10 ** 9)
 
 
 def printed_strings(m: Machine, timeout_s: int | None = None, use: str = "application") -> dict[str, str]:
-    """For each driver that is called tested and has a string for this cluster. Only USER is replaced."""
+    """For each driver of PROGRAMS that has a string for this cluster. Only USER is replaced."""
     entries = json.loads(m.ok("pgregentctl", "connect", "--format", "json", *["--timeout", str(timeout_s)] * bool(timeout_s)))["strings"]
-    assert {e["driver"] for e in entries if e["tested"]} == PROGRAMS.keys()
-    return {e["driver"]: e[use].replace("USER", "app") for e in entries if e["tested"] and e[use]}
+    assert {e["driver"] for e in entries if e["tested"]} == PROGRAMS.keys() | FRAMEWORKS
+    return {e["driver"]: e[use].replace("USER", "app") for e in entries if e["driver"] in PROGRAMS and e[use]}
 
 
 def default_timeout_s(m: Machine) -> int:
@@ -39,15 +41,15 @@ def default_timeout_s(m: Machine) -> int:
 
 
 class Client:
-    def __init__(self, driver: str, string: str, directory: str, deadline_s: float) -> None:
+    def __init__(self, driver: str, string: str, directory: str, deadline_s: float, programs: dict[str, list[str]] = PROGRAMS) -> None:
         """After the name of the driver, more words may tell two clients apart."""
         self.driver, self.string = driver, string
         self.commits: list[float] = []
         self.written: list[int] = []
         self.errors: list[str] = []
         self.other_lines: list[str] = []
-        argv = PROGRAMS[driver.split()[0]] + [string, str(next(FIRST_NUMBERS))] + [str(deadline_s)] * (driver == "pgx")
-        env = {"PATH": os.environ["PATH"], "PGPASSWORD": PASSWORD, "NODE_PATH": BUILT + "/usr/share/nodejs"}
+        argv = programs[driver.split()[0]] + [string, str(next(FIRST_NUMBERS))] + [str(deadline_s)] * (driver == "pgx")
+        env = {"PATH": os.environ["PATH"], "LANG": "C.UTF-8", "PGPASSWORD": PASSWORD, "NODE_PATH": BUILT + "/usr/share/nodejs"}
         self.process = subprocess.Popen(argv, cwd=directory, env=env, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
                                         text=True)
         self.reader = threading.Thread(target=self._read, daemon=True)
@@ -77,13 +79,14 @@ class Client:
 
 
 @contextlib.contextmanager
-def running_clients(strings: dict[str, str], directory: str, deadline_s: float) -> Iterator[list[Client]]:
+def running_clients(strings: dict[str, str], directory: str, deadline_s: float,
+                    programs: dict[str, list[str]] = PROGRAMS) -> Iterator[list[Client]]:
     """The strings name postgres-ca.crt without a path, so the clients run in the directory that has it."""
     assert os.path.exists(BUILT + ".ready"), "the clients are not built: make build/debs/drivers.ready"
     with contextlib.ExitStack() as stack:
         clients = []
         for driver, string in strings.items():
-            clients.append(Client(driver, string, directory, deadline_s))
+            clients.append(Client(driver, string, directory, deadline_s, programs))
             stack.callback(clients[-1].stop)
         yield clients
 
