@@ -1,6 +1,7 @@
 """pgregent leave ends the sessions of all certificates of a node, and a node that runs keeps no secret of the cluster."""
 import json
 import os
+import re
 import shutil
 
 import pytest
@@ -8,7 +9,7 @@ import pytest
 from namespaces.machines import PASSWORD, STATE, connect, create_application, machines_on_bridge, wait_cluster
 from test_leave import has_access
 from test_second_site import wait_standby_site
-from basics.util import give_to_pg_user, wait_until
+from basics.util import PG_USER, give_to_pg_user, wait_until
 
 pytestmark = pytest.mark.root
 PASSPHRASE = "passphrase-of-the-repository"
@@ -93,3 +94,39 @@ def test_a_second_site_reaches_the_databases_only(work):
         wait_standby_site([second])
         shutil.copytree(second.disk + STATE, work + "/keys", ignore=shutil.ignore_patterns("data"))
         assert has_access(second, first, work + "/keys") == [False, False, True]
+
+
+def listed_places(text):
+    return set(re.findall(r"(?m)^    (/.*) \(", text))
+
+
+def test_leave_names_every_copy_of_the_data(work):
+    row, wal, space = "a-row-that-must-not-be-forgotten", "/var/lib/wal/of node", "/var/lib/space"
+    with machines_on_bridge(work, 2) as (first, second):
+        for m in (first, second):
+            m.ok("install", "-d", "-o", PG_USER, "/var/lib/wal", space, work + "/repository")
+        token = first.init_cluster("--backup", work + "/repository")
+        wait_cluster([first])
+        first.ok("pgregentctl", "edit-config", "--force", "-s", "ttl=60", "-s", "retry_timeout=20")
+        first.sql(f"CREATE TABLESPACE space LOCATION '{space}'")
+        first.sql(f"CREATE TABLE here AS SELECT '{row}'::text; CREATE TABLE there TABLESPACE space AS TABLE here")
+        second.join(token, "--wal-dir", wal)
+        wait_cluster([first, second], bound=180)
+        wait_until(lambda: first.run("pgregentctl", "backup", "now").returncode == 0, 120, first.logged, every=1)
+        second.ok("pgregentctl", "restore", "--to", "latest", "--copy")
+        first.sql("INSERT INTO here TABLE there")
+        data = second.sql("SHOW data_directory")
+        # A failed bootstrap and a major upgrade leave the first three. The last one is another cluster's.
+        for path in data + ".failed.1", data + ".pg_upgrade/new", wal + ".failed", data + ".2":
+            second.as_postgres("mkdir", "-p", path)
+        expected = {data, data + ".restore", data + ".failed.1", data + ".pg_upgrade", wal, wal + ".failed", space}
+
+        said = second.ok("pgregent", "leave", "--force")
+        assert listed_places(said) == expected and work + "/repository" in said, said
+        assert second.agent.wait(120) == 0
+        assert listed_places(second.run("pgregent", "leave").stderr) == expected
+        assert "*.restore" in first.ok("pgregent", "leave", "node2")
+        wait_until(lambda: second.run("pgrep", "-x", "postgres").returncode == 1, 60, "no server runs on the node, also not the copy")
+        holders = second.ok("grep", "-rlsF", "-D", "skip", row, "/etc", "/run", "/var/lib").splitlines()
+        assert any(".restore/" in path for path in holders)
+        assert [path for path in holders if not any(path.startswith(place + "/") for place in expected)] == []

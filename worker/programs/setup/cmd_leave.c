@@ -422,6 +422,11 @@ static enum err_code await_rotation(
 	       "Replace connection strings that list the nodes with those of pgregentctl "
 	       "connect.\n",
 		name);
+	if (json_path_int(json_object_get(json_object_get(e->doc, "left"), name), "postgres") != 0)
+		printf("That machine keeps its data directory, WAL and tablespaces, and the copies "
+		       "beside "
+		       "them: *.restore, *.pg_upgrade and *.failed. If its agent was running, "
+		       "pgregent leave there lists them.\n");
 	return ERR_OK;
 }
 
@@ -448,11 +453,15 @@ static enum err_code leave_here(struct setup *s, const char *name, struct err *e
 		return err_wrap(err, "this node has left the cluster, but still has secrets");
 	if (service_disable(s, err) != ERR_OK)
 		rc = ERR_STATE;
-	printf("This node has left the cluster: its agent stops, and its keys are deleted. Its "
-	       "data "
-	       "directory is kept.\nThe other nodes now end its access. To wait for that, run on "
-	       "one "
-	       "of them: pgregent leave %s\n",
+	printf("This node has left the cluster: its agent stops, and its keys are deleted.\n");
+	data_places_print(s, stdout);
+	const char *repository = json_path_or_empty(s->tree, "backup.repository");
+	if (repository[0] == '/')
+		printf("Unmount the backup repository %s, and do not delete it: the cluster still "
+		       "uses it.\n",
+			repository);
+	printf("The other nodes now end its access. To wait for that, run on one of them: pgregent "
+	       "leave %s\n",
 		name);
 	return rc;
 }

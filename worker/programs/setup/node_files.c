@@ -236,8 +236,9 @@ enum err_code node_files_open(struct setup *s, struct err *err)
 			return err_wrap(
 				err, "this node has left its cluster, but still has secrets");
 		return err_set(err, ERR_STATE, 0,
-			"this node has left its cluster. To use the machine again, move away %s, "
-			"%s and the data directory",
+			"this node has left its cluster. To use the machine again, move away %s%s "
+			"and %s",
+			data_places_print(s, stderr) > 0 ? "the directories above, " : "",
 			s->config, set->base);
 	}
 	json_decref(s->registry);

@@ -3,6 +3,7 @@
  * a part of it.
  */
 #pragma once
+#include <stdio.h>
 #include <sys/types.h>
 
 #include "common/config/agent_user.h"
@@ -159,6 +160,9 @@ MUST_USE enum err_code end_sessions(const struct setup *s, const json_t *registr
 MUST_USE enum err_code node_check_no_copy(struct setup *s, const char *name, struct err *err);
 /* The PID of this node's pgregent-store; 0 = it does not run, -1 = it has no PID here. */
 pid_t node_store_pid(const struct setup *s);
+
+/* data_places.c. Lists the directories with the cluster's data, and returns their number. */
+unsigned data_places_print(const struct setup *s, FILE *to);
 
 /* config_file.c. The file appears complete or not at all, and never replaces another. */
 MUST_USE enum err_code config_file_write(const struct setup *s, struct err *err);
