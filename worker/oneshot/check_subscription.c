@@ -61,9 +61,13 @@ static json_t *read_slot(const json_t *request, PGconn *conn)
 {
 	const char *slot = json_path_or_empty(request, "slot");
 	char error[ERROR_BYTES] = "";
-	PQclear(sql_run(conn, "SET search_path = pg_catalog", SQL_MS));
-	PGresult *res = sql_run_params(
-		conn, slot_sql, (struct sql_params){ .values = &slot, .count = 1 }, SQL_MS);
+	/* With the path of the database's owner, the query would call that owner's functions. */
+	PGresult *res = sql_run(conn, "SET search_path = pg_catalog", SQL_MS);
+	if (PQresultStatus(res) == PGRES_COMMAND_OK) {
+		PQclear(res);
+		res = sql_run_params(
+			conn, slot_sql, (struct sql_params){ .values = &slot, .count = 1 }, SQL_MS);
+	}
 	if (PQresultStatus(res) != PGRES_TUPLES_OK || PQnfields(res) != 2)
 		snprintf(
 			error, sizeof(error), "could not query the publisher: %s", sql_error(conn));

@@ -133,7 +133,8 @@ def plant(m):
     m.sql("CREATE ROLE admin SUPERUSER LOGIN PASSWORD 'p'")
     # The agent and the commands look into the databases that have these.
     m.ok("pgregentctl", "psql", "-d", "shop", "-c", "CREATE PUBLICATION everything", "-c",
-         "CREATE SUBSCRIPTION idle CONNECTION 'host=10.78.0.1 dbname=none' PUBLICATION none WITH (connect = false, slot_name = NONE)")
+         "CREATE SUBSCRIPTION idle CONNECTION 'host=10.78.0.1 dbname=shop user=admin password=p' PUBLICATION none "
+         "WITH (connect = false, slot_name = NONE)")
     # Each kind of trap does go off for a careless superuser.
     for sql, place in {"SELECT now()": "now", "SELECT 1 + 1": r"operator \+", "SELECT FROM pg_database": "pg_database", "SELECT 'a'::name": "name",
                        "TABLE bait": "view", "SELECT 'good'::mood::pg_catalog.text": "cast"}.items():
@@ -141,6 +142,17 @@ def plant(m):
         assert re.fullmatch(f"({place}) as {PG_USER}\n", m.read(HOME + "/ran")), sql
         os.remove(m.disk + HOME + "/ran")
     return password
+
+
+def let_the_agent_ask_the_publisher(m):
+    """It logs in there as the subscription does, which here is a superuser in the planted database."""
+    def alter(*changes):
+        m.ok("pgregentctl", "psql", "-d", "shop", *[word for change in changes for word in ("-c", "ALTER SUBSCRIPTION idle " + change)])
+
+    m.sql("ALTER ROLE admin SET log_statement = 'all'")
+    alter("SET (slot_name = absent)", "ENABLE")
+    wait_until(lambda: re.search("admin@shop pgregent .*pg_replication_slots", m.logged()), 90, "the agent asks for the slot", every=0.5)
+    alter("DISABLE", "SET (slot_name = NONE)")
 
 
 def logged_runs(machines):
@@ -191,6 +203,8 @@ def run_all(root, first, second):
 
     settle()
     wait_until(lambda: "Recoverable from" in first.run("pgregentctl", "backup", "list").stdout, 240, "the first backup", every=1)
+    let_the_agent_ask_the_publisher(first)
+    root.check_planted(machines, "the agents")
     root.run(first, READING | CHANGING, machines)
     start_copy, *use_copy = COPY.items()
     root.run(first, dict([start_copy]), machines)
