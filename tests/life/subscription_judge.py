@@ -72,10 +72,22 @@ class SubscriptionJudge:
         with self.judge.session(site.leader) as s:
             return not s.rows("SELECT 1 FROM pg_subscription") or self.named_as_stopped()
 
+    def release_workers(self) -> None:
+        site = self.site
+        if not (hints := [c["hint"] for c in conditions(site.leader) if c["name"] == "workers_held"]):
+            return
+        if any("hold_workers=null" in hint for hint in hints):
+            site.leader.type("pgregentctl", "edit-config", "--force", "--quiet", "-s", "postgresql.hold_workers=null")
+        restart = site.leader.type("pgregentctl", "restart", site.name, "--rolling", "--all", "--allow-fewer-standbys", "--allow-slot-loss",
+                                   answer="y\n")
+        site.counts["advice: restart for workers_held", "done" if restart.ok else "failed"] += 1
+        raise NotYet("background workers were held")
+
     def subscribe(self) -> None:
         """The first subscription has PostgreSQL's defaults, and is made safe only if status says how."""
         site, first = self.site, self.publisher.slots == 0
         self.publisher.subscribing = True
+        self.release_workers()
         with self.judge.session(site.leader) as s:
             exists = bool(s.rows("SELECT 1 FROM pg_subscription"))
         for statement in ("ALTER SUBSCRIPTION %s DISABLE", "ALTER SUBSCRIPTION %s SET (slot_name = NONE)", "DROP SUBSCRIPTION %s") * exists:

@@ -181,7 +181,8 @@ static const char *advice_for(const char *reason)
 	static const char *const rows[][2] = {
 		{ "waits for a lock", "End the transaction of that process." },
 		{ "max_logical_replication_workers",
-			"Raise max_logical_replication_workers and max_worker_processes with "
+			"Unless status shows workers_held, raise max_logical_replication_workers "
+			"and max_worker_processes with "
 			"pgregentctl edit-config, and run pgregentctl restart --rolling." },
 		{ "connect to the publisher",
 			"Start the publisher, and let it admit every node of this cluster. Correct "
