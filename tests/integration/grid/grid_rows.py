@@ -397,7 +397,7 @@ class Caller(Row):
 
 
 class BackgroundWorker(Caller):
-    title, name, kinds = "background worker", "workers", ("worker",)
+    title, name, kinds = "background worker", "reporting_worker", ("worker",)
 
     def runs(self) -> bool:
         return bool(self.site.sql("SELECT 1 WHERE current_setting('max_worker_processes') <> '0' "
@@ -406,7 +406,7 @@ class BackgroundWorker(Caller):
 
 class CronJob(Caller):
     """One job runs at each start, so that it also shows a server that lives for a second."""
-    title, name, kinds = "job of pg_cron", "cron|workers", ("start", "schedule")
+    title, name, kinds = "job of pg_cron", "pg_cron", ("start", "schedule")
 
     def runs(self) -> bool:
         return bool(self.site.sql("SELECT 1 FROM pg_stat_activity WHERE backend_type = 'pg_cron launcher'"))
