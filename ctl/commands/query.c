@@ -1,4 +1,5 @@
 /* query: SQL at one member. Part of pgregentctl. */
+#include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -33,8 +34,7 @@ static char *read_sql(const char *path)
 	AUTO_ROOT root = root_for_path(ROOT_READS_INPUT, path);
 	FILE *f = strcmp(path, "-") == 0 ? stdin : fopen(path, "re");
 	if (f == NULL)
-		fail_usage(
-			"Invalid value for '-f' / '--file': '%s': No such file or directory", path);
+		fail_usage("Invalid value for '-f' / '--file': '%s': %s", path, strerror(errno));
 	AUTO(buf) text = BUF_INIT(SQL_MAX);
 	struct err err = ERR_INIT;
 	const char *name = f == stdin ? "standard input" : path;
