@@ -289,7 +289,8 @@ static void suspect_divergence(struct step *s)
 			f->supply == SUPPLY_ARCHIVE;
 	if (!(supplied || f->upstream_lacks_wal) || s->standby || s->paused || !s->v->sql->valid ||
 		r->compared_lsn == r->replay_lsn || s->m->timeline.diverged ||
-		r->fault != FAULT_NONE || s->v->now_ms - r->replayed_ms < s->set->loop_wait_ms)
+		r->fault != FAULT_NONE || f->restore_since_ms != 0 ||
+		s->v->now_ms - r->replayed_ms < s->set->loop_wait_ms)
 		return;
 	r->compared_lsn = r->replay_lsn;
 	rewind_trigger(s);
