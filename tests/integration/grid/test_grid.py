@@ -150,11 +150,13 @@ def test_failovers(cluster):
             wait_for_another_leader(judge, old)
         old.power_off()
         site.boot(old)
+        site.wait_streaming(2)
         with judge.operation("lost machine"):
             old = wait_for_a_quorum()
             old.power_off()
             wait_for_another_leader(judge, old)
         site.boot(old)
+        site.wait_streaming(2)
         with judge.operation("network cut"):
             old = wait_for_a_quorum()
             others = [m for m in site.members if m is not old]
