@@ -1,4 +1,5 @@
 /* Which backups the retention removes. The test plays pgBackRest and the verification's record. */
+#include "common/core/clock.h"
 #include "tests/unit/lib/backup_rig.h"
 
 #define repo_need	    fake_repo_need
