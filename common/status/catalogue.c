@@ -196,6 +196,19 @@ static void add_shell_word(struct buf *out, const char *text)
 	buf_adds(out, "'");
 }
 
+/* edit-config reads a value as YAML, in which a name such as "on" or "a: b" is no string. */
+static void add_yaml_word(struct buf *out, const char *text)
+{
+	static const char *const keywords[] = { "on", "off", "yes", "no", "true", "false", "null" };
+	bool plain = islower((unsigned char)text[0]) &&
+		     text[strspn(text, "abcdefghijklmnopqrstuvwxyz0123456789_")] == '\0';
+	for (unsigned i = 0; i < ARRAY_LEN(keywords); i++)
+		plain &= !str_eq(text, keywords[i]);
+	json_auto_t *string = plain ? NULL : json_string(text);
+	AUTO_FREE char *quoted = json_dumps(string, JSON_ENCODE_ANY);
+	add_shell_word(out, quoted != NULL ? quoted : text);
+}
+
 static void add_identifier(struct buf *out, const char *text)
 {
 	AUTO(buf) shown = BUF_INIT(ENTRY_TEXT_BYTES);
@@ -256,6 +269,8 @@ void entry_render(const char *template, const json_t *fields, const char *member
 			add_number(out, field, json_integer_value(value));
 		else if (str_starts(p + len, "|sql}"))
 			add_identifier(out, text != NULL ? text : "?");
+		else if (str_starts(p + len, "|yaml}"))
+			add_yaml_word(out, text != NULL ? text : "?");
 		else if (len < end)
 			add_shell_word(out, text != NULL ? text : "?");
 		else

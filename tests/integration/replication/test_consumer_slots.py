@@ -3,6 +3,7 @@ an error instead of a gap."""
 import contextlib
 import os
 import re
+import shlex
 import signal
 import subprocess
 import threading
@@ -249,16 +250,41 @@ def test_a_slot_that_the_agent_drops_is_reported(cluster):
     wait_until(lambda: lost(op) == ["unused"], BOUND, lambda: lost(op), 0.5)
 
 
-def test_a_slot_is_not_replaced_silently_by_a_declaration_with_another_plugin(cluster):
-    c = cluster(1)
+@pytest.mark.parametrize("wrong", ["database: postgres, plugin: pgoutput", "database: postgers, plugin: " + PLUGIN], ids=["plugin", "database"])
+def test_a_slot_outlasts_a_wrong_declaration(cluster, wrong):
+    c = cluster(1, keep=False)
     n0, = c.members
     op = Operator(c, n0)
+    op.edit("-s", "ignore_slots=[{name: connector}]")
+    wait_until(lambda: "ignore_slots" in n0.status("/config")[1], BOUND, "the member has read the setting")
     create(n0, "connector")
     wait_until(lambda: recorded(c, "connector"), BOUND, "the slot is recorded")
-    op.edit("-s", "slots.connector={type: logical, database: postgres, plugin: pgoutput}")
-    op.finds("slot_lost", n0, "slot connector was lost when the agent dropped it", "pg_drop_replication_slot")
-    op.edit("-s", "slots.connector=null")
-    wait_until(lambda: lost(op) == [] and not n0.sql("SELECT 1 FROM pg_replication_slots"), BOUND, "the placeholder goes with the declaration", 0.5)
+    n0.sql("INSERT INTO t VALUES (1)")
+    op.edit("-s", "slots.connector={type: logical, %s}" % wrong, "-s", "ignore_slots=null", "-s", "slots.later.type=physical")
+    wait_until(lambda: n0.sql("SELECT 1 FROM pg_replication_slots WHERE slot_name = 'later'"), BOUND, "the member has applied the change")
+    op.finds("slot_not_permanent", n0, "slot connector", "database=postgres -s slots.connector.plugin=" + PLUGIN)
+    assert consume(n0, "connector") and lost(op) == []
+
+
+def test_a_declared_slot_outlasts_the_renaming_of_its_database(cluster):
+    c = cluster(2)
+    n0, n1 = c.members
+    op = Operator(c, None)
+
+    def has_copy():
+        return n0.sql("CHECKPOINT") or c.store.json("members/n1").get("slot_copies") == {"feed": "ready"}
+    n0.sql("CREATE DATABASE shop")
+    op.edit("-s", "slots.feed={type: logical, database: shop, plugin: %s}" % PLUGIN)
+    wait_until(has_copy, BOUND, "n1 has a copy", 1)
+    position = "SELECT confirmed_flush_lsn FROM pg_replication_slots WHERE slot_name = 'feed'"
+    before = n0.sql(position)
+
+    n0.sql('ALTER DATABASE shop RENAME TO "on"')
+    action = op.finds("slot_not_permanent", n0, "slot feed", "edit-config").hint
+    assert "n1 has no usable copy of logical slot feed" in refused(op, "switchover", "--force")
+    op.edit(*shlex.split(re.search(r"edit-config it (.*?)\. ", action).group(1)))
+    wait_until(has_copy, BOUND, "n1 has a copy again", 1)
+    assert n0.sql(position) == before and lost(op) == []
 
 
 def test_short_lived_slots_cause_no_refusal_and_no_alarm(cluster):

@@ -3,6 +3,7 @@
 
 #include <stdio.h>
 
+#include "common/core/str.h"
 #include "worker/ha/citus/citus_notice.h"
 
 bool slot_has_table_sync_name(const struct pg_slot *slot)
@@ -19,13 +20,20 @@ bool slot_has_consumer(const struct settings *set, const struct pg_slot *slot)
 	       !citus_owns_slot(set, slot->name, slot->database, slot->plugin);
 }
 
+bool slot_is_as_declared(const struct settings *set, const struct pg_slot *slot)
+{
+	const struct permanent_slot *p = settings_permanent_peek(set, slot->name);
+	return p != NULL && p->logical && slot->logical && str_eq(p->database, slot->database) &&
+	       str_eq(p->plugin, slot->plugin);
+}
+
 enum slot_state slot_kind(const struct settings *set, const struct pg_slot *slot)
 {
 	if (slot->invalidated || !slot_has_consumer(set, slot))
 		return SLOT_UNREPORTED;
 	if (slot->failover)
 		return SLOT_FAILOVER;
-	return settings_has_logical_slot(set, slot->name) ? SLOT_PERMANENT : SLOT_LOCAL;
+	return slot_is_as_declared(set, slot) ? SLOT_PERMANENT : SLOT_LOCAL;
 }
 
 enum slot_state slot_copy_state(

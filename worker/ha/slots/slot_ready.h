@@ -10,6 +10,8 @@ bool slot_has_table_sync_name(const struct pg_slot *slot);
 /* Whether a consumer may keep its position in this logical slot. That is not so while the slot is
  * being created, nor if it serves one copy of a table or of a Citus shard. */
 bool slot_has_consumer(const struct settings *set, const struct pg_slot *slot);
+/* Whether `slots` has this logical slot with its present database and plugin. */
+bool slot_is_as_declared(const struct settings *set, const struct pg_slot *slot);
 /* Classifies a slot of the primary as SLOT_FAILOVER, SLOT_PERMANENT or SLOT_LOCAL. Returns
  * SLOT_UNREPORTED if the slot is invalidated, or has no consumer. */
 enum slot_state slot_kind(const struct settings *set, const struct pg_slot *slot);

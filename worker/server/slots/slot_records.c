@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "common/core/clock.h"
+#include "common/core/hash.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
 #include "common/model/by_name.h"
@@ -373,13 +374,11 @@ static bool follow_slot(struct server *srv, struct known_slot *e)
 	const struct slot_records *all = srv->slot_records;
 	const struct pg_slot *slot = pg_sql_slot_peek(f, e->record.name);
 	const struct permanent_slot *p = settings_permanent_peek(&srv->g->set, e->record.name);
-	/* A slot that is declared with another database or plugin than it has is dropped and
-	 * created again. That is a loss, unless the user has changed an earlier declaration. */
+	bool as_declared = slot != NULL && slot_is_as_declared(&srv->g->set, slot);
+	if (as_declared)
+		e->database_hash = hash_add_str(HASH_START, slot->database);
 	if (p != NULL && p->logical)
-		e->configured |=
-			slot == NULL ? e->dropping_ms == 0
-				     : !slot->logical || (str_eq(p->database, slot->database) &&
-								 str_eq(p->plugin, slot->plugin));
+		e->configured |= slot == NULL ? e->dropping_ms == 0 : !slot->logical || as_declared;
 	/* The name now belongs to a slot of the other type, or to a member. */
 	if ((p != NULL && p->logical == e->record.physical) ||
 		(e->record.physical && slot_is_members(srv->store->c, e->record.name)))
@@ -444,6 +443,15 @@ void slot_records_update(struct server *srv)
 		return;
 	all->stood_by = false;
 	follow_primary(srv);
+}
+
+bool slot_records_redefined(const struct server *srv, const struct pg_slot *slot)
+{
+	const struct known_slot *e = find(srv->slot_records, slot->name);
+	const struct permanent_slot *p = settings_permanent_peek(&srv->g->set, slot->name);
+	return e != NULL && p != NULL &&
+	       e->database_hash == hash_add_str(HASH_START, slot->database) &&
+	       (e->record.unread || str_eq(p->database, slot->database));
 }
 
 void slot_records_dropping(struct server *srv, const char *name, enum slot_drop drop)

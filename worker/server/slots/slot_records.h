@@ -31,6 +31,10 @@ bool slot_is_placeholder(const struct server *srv, const struct pg_slot *slot);
 bool slot_records_blocks(const struct server *srv, const struct slot_record *r);
 bool slot_records_has(const struct server *srv, const char *name);
 bool slot_records_unread(const struct server *srv, const char *name);
+/* Whether the primary may replace this logical slot, which differs from its declaration. That needs
+ * a change of a declaration that the slot had met. A typo or a renamed database is none, and either
+ * looks like a new database, so that counts only for a slot that nobody has read. */
+bool slot_records_redefined(const struct server *srv, const struct pg_slot *slot);
 /* Call before the agent drops a slot, so that the drop is not taken for its consumer's. */
 void slot_records_dropping(struct server *srv, const char *name, enum slot_drop drop);
 /* The slot's consumer has WAL that this primary lacks, so the slot is to be dropped as diverged. */

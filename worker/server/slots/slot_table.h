@@ -20,6 +20,8 @@ struct known_slot {
 	bool resumed_ahead;  /* see slot_resume.h */
 	bool configured;     /* the slot was in the setting `slots`, with its present definition */
 	int64_t dropping_ms; /* when the agent decided to drop it; 0 = it has not */
+	/* Of the name of its database, when the slot last was as declared. */
+	uint64_t database_hash;
 	/* The slot's confirmed_flush_lsn, if that LSN was past the end of WAL. Otherwise 0. */
 	uint64_t ahead_lsn;
 	int64_t ahead_ms; /* start time of the query that read ahead_lsn */

@@ -269,7 +269,8 @@ static bool reason_to_drop(const struct server *srv, const struct pg_slot *s, en
 	*out = SLOT_DROP_REDEFINED;
 	if (want != NULL && (want->logical != s->logical || !str_eq(want->database, s->database) ||
 				    !str_eq(want->plugin, s->plugin)))
-		return true;
+		return !want->logical || !s->logical || srv->probe.facts.in_recovery ||
+		       slot_records_redefined(srv, s);
 	if (set->pause || (s->logical && s->failover) || slots_ignored(set, s) ||
 		slots_keeps_unnamed(srv, s))
 		return false;

@@ -593,8 +593,9 @@ void slots_logical_sync(
 		invalid_report(srv, plan);
 		l->queue_count = l->copy_count = l->advance_round.left = 0;
 		l->create_round.left = plan->count;
-		if (!pgc_busy(&l->create))
-			create_next(srv);
+		/* An idle session would keep its database from being renamed or copied. */
+		if (!pgc_busy(&l->create) && !create_next(srv))
+			pgc_close(&l->create);
 		return;
 	}
 	check_readiness(srv, in);
