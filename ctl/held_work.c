@@ -46,7 +46,8 @@ static void print_subscriptions(const json_t *work, const char *when)
 	}
 	if (text.len > 0)
 		printf("Subscriptions WILL BE DETACHED from their slots%s, because they could skip "
-		       "rows; " HELD_WORK_CURE ":\n%s",
+		       "rows; " HELD_WORK_CURE ":\n%s"
+		       "Note the slots: their publishers retain WAL until you drop them there.\n",
 			when, buf_str(&text));
 }
 

@@ -254,6 +254,27 @@ static void check_unchanged(struct ctl *c, const struct view *v)
 	answer_done(&ans);
 }
 
+/* The API explains a refused configuration in an HTML page, as Patroni does. */
+static void add_explanation(struct buf *out, const char *body)
+{
+	static const char *const entities[][2] = { { "&amp;", "&" }, { "&lt;", "<" },
+		{ "&gt;", ">" } };
+	const char *line = strstr(body, "<p>Error code explanation: ");
+	const char *p = line != NULL ? strstr(line, " - ") : NULL;
+	const char *end = p != NULL ? strstr(p, ".</p>") : NULL;
+	if (end == NULL) {
+		buf_adds(out, body);
+		return;
+	}
+	for (p += strlen(" - "); p < end;) {
+		unsigned i = 0;
+		while (i < ARRAY_LEN(entities) && !str_starts(p, entities[i][0]))
+			i++;
+		buf_add(out, i < ARRAY_LEN(entities) ? entities[i][1] : p, 1);
+		p += i < ARRAY_LEN(entities) ? strlen(entities[i][0]) : 1;
+	}
+}
+
 static void write_config(struct ctl *c, const struct view *v, const json_t *config)
 {
 	if (c->store) {
@@ -271,8 +292,11 @@ static void write_config(struct ctl *c, const struct view *v, const json_t *conf
 	json_t *patch = difference(v->config, config);
 	rest_call(c, NULL, "PATCH", "/config", patch, PATCH_WAIT_MS, &ans);
 	json_decref(patch);
-	if (ans.status != 200)
-		fail("Config modification failed: %ld, %s", ans.status, ans.body);
+	if (ans.status != 200) {
+		AUTO(buf) why = BUF_INIT(LIMIT_API_ANSWER);
+		add_explanation(&why, ans.body != NULL ? ans.body : "");
+		fail("Config modification failed: %ld, %s", ans.status, buf_str(&why));
+	}
 	printf("Configuration changed\n");
 	answer_done(&ans);
 }

@@ -66,9 +66,9 @@ static const char *advice_for_consumer(
 			slot,
 			ex->server->probe.facts.in_recovery ? ex->g->welcome.name : "the primary");
 	snprintf(out, FIELD_TEXT_BYTES,
-		"Stop its consumer, and make it forget its position. %sThen give the consumer a "
-		"new slot and a new snapshot: for a subscription, drop it, empty its tables and "
-		"run CREATE SUBSCRIPTION.",
+		"For a subscription, run DROP SUBSCRIPTION, empty its tables and run CREATE "
+		"SUBSCRIPTION. Stop any other consumer, and make it forget its position. %sThen "
+		"give it a new slot and a new snapshot.",
 		drop);
 	return out;
 }

@@ -197,8 +197,10 @@ static const char *advice_for(const char *reason)
 			"the log of PostgreSQL shows the key." },
 		{ "conflict detected", "Delete or change the row of this cluster that has the same "
 				       "key; the log of PostgreSQL shows the key." },
+		{ "replicated column", "Add its missing columns as the publisher has them." },
 		{ "target relation",
-			"Create the table or its missing columns as the publisher has them." },
+			"Create the table as the publisher has it, and then run ALTER SUBSCRIPTION "
+			"with REFRESH PUBLICATION. Without that, the table's rows are skipped." },
 	};
 	for (unsigned i = 0; i < ARRAY_LEN(rows); i++) {
 		if (strstr(reason, rows[i][0]) != NULL)

@@ -37,6 +37,7 @@ def test_a_rule_that_postgresql_rejects_is_refused(make):
             r = way.run("edit-config", "--force", "--add-hba", rule)
             said = r.stderr.decode()
             assert r.returncode == 1 and "does not accept postgresql.pg_hba: " in said and cause in said.split("pg_hba: ")[1], said
+            assert "<p>" not in said, said
             assert "secret" not in said and "pgsql_tmp" not in said
     for key, lines, cause in (("pg_hba_replica", [*HBA, "host g g all md5 map=x"], "host g g all md5"), ("pg_ident", ["map /( shop"], "regular")):
         code, body = n0.status("/config", "PATCH", {"postgresql": {key: lines}})
@@ -47,7 +48,7 @@ def test_a_rule_that_postgresql_rejects_is_refused(make):
     pathlib.Path(n0.dir, "data/admins").write_text("anna\n")
     op.edit("--add-hba", "hostssl f @admins 10.0.0.0/8 scram-sha-256", "-s", "postgresql.pg_ident=[map /^(.*)$ shop]")
     wait_until(lambda: "anna" in users_in_file(n0), BOUND, "the rule is in the file")
-    wait_until(lambda: not [*pathlib.Path(n0.dir, "data").glob("pgsql_tmp*"), *pathlib.Path(n0.run).rglob("rules*")], BOUND, "no file is left")
+    wait_until(lambda: not [*pathlib.Path(n0.dir, "data").glob("pgsql_tmp*"), *pathlib.Path(n0.run).glob("*/rules*")], BOUND, "no file is left")
 
 
 def test_members_start_with_the_last_rules_that_worked(make):

@@ -251,7 +251,7 @@ def a_duplicate_key(move):
 
 def a_missing_table(move):
     move.publisher.sql("CREATE TABLE late (id int PRIMARY KEY)", "INSERT INTO late VALUES (1)")
-    move.is_stuck('target relation "public.late" does not exist', "Create the table")
+    move.is_stuck('target relation "public.late" does not exist', "REFRESH PUBLICATION")
     move.sql("CREATE TABLE late (id int PRIMARY KEY)")
 
 
