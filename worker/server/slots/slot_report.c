@@ -133,7 +133,8 @@ static enum slot_state kind_on_primary(const struct server *srv, const struct pg
 {
 	enum slot_state kind = slot_kind(&srv->g->set, slot);
 	return kind == SLOT_LOCAL && !srv->g->set.keep_logical_slots && !slot->active &&
-			       slot_records_unread(srv, slot->name)
+			       slot_records_unread(srv, slot->name) &&
+			       !settings_has_logical_slot(&srv->g->set, slot->name)
 		       ? SLOT_UNREAD
 		       : kind;
 }
