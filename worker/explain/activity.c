@@ -386,7 +386,7 @@ static void detect_md5_passwords(struct explain *ex)
 		snprintf(reason, sizeof(reason), "the pooler's auth_type");
 	}
 	if (row != NULL)
-		condition_holds(&ex->conditions, CONDITION_MD5_PASSWORD_REJECTED,
+		condition_holds(&ex->conditions, CONDITION_OLD_PASSWORD_REJECTED,
 			.role = json_path_str(row, "role"), .count = number(row, "count"),
 			.setting = json_path_str(row, "others"), .reason = reason);
 }

@@ -357,18 +357,18 @@ def test_roles_whose_md5_password_is_rejected_are_named(make):
         n0.sql("CREATE ROLE %s LOGIN PASSWORD '%s'" % (role, hashed))
     n0.sql("CREATE ROLE legacy ROLE reports; CREATE ROLE retired PASSWORD '%s'" % hashes["shop"])
     rules("host all +legacy all md5", "host all all all scram-sha-256", "host all wiki all md5")
-    finding = op.finds("md5_password_rejected", n0, r"role shop cannot log in .* line \d+ of pg_hba.conf .*: 2; also wiki\)", '\\password "shop"')
+    finding = op.finds("old_password_rejected", n0, r"role shop cannot log in .* line \d+ of pg_hba.conf .*: 2; also wiki\)", '\\password "shop"')
     assert logs_in("reports", "old") and not logs_in("shop", "old") and not logs_in("wiki", "old")
     assert not any(hashed[3:] in op.last + n0.status("/pgregent/status")[1] + n0.proc.text() for hashed in hashes.values())
     assert b"--new-password" in op.run("create-app", "shop").stderr
     printed = finding.run("pgregentctl create-app shop --database DATABASE --new-password", DATABASE="shop")
     assert logs_in("shop", re.search(r"Password: (\S+)", printed)[1])
-    finding = op.finds("md5_password_rejected", n0, r"role wiki .*: 1\)", '\\password "wiki"')
+    finding = op.finds("old_password_rejected", n0, r"role wiki .*: 1\)", '\\password "wiki"')
     subprocess.run([pg_bin("psql"), "-XU", "postgres", "-h", "127.0.0.1", "-p", str(n0.pg),
                     "-c", finding.advised("SET password_encryption = 'scram-sha-256';"),
                     "-c", finding.advised('\\password "wiki"')], input=b"old\nold\n", check=True, timeout=BOUND, start_new_session=True)
     assert logs_in("wiki", "old")
-    op.gone("md5_password_rejected")
+    op.gone("old_password_rejected")
 
 
 def test_roles_whose_md5_password_fails_only_at_the_pooler_are_named(work):
@@ -384,13 +384,13 @@ def test_roles_whose_md5_password_fails_only_at_the_pooler_are_named(work):
         leader.sql("CREATE ROLE shop LOGIN PASSWORD 'md5%s'; CREATE ROLE legacy ROLE shop" % hashlib.md5(b"oldshop").hexdigest())
         for rule, works_directly in (("host all +legacy 127.0.0.1/32 md5", True), ("host all shop 127.0.0.9/32 md5", False)):
             admit(rule)
-            op.finds("md5_password_rejected", leader, r"role shop .* through the pooler line \d+", '\\password "shop"')
+            op.finds("old_password_rejected", leader, r"role shop .* through the pooler line \d+", '\\password "shop"')
             wait_until(lambda: refusal(leader.write_port) and bool(refusal(leader.pg)) != works_directly, BOUND, "the pooler refuses the role")
             admit("host all shop 127.0.0.0/8 md5")
-            op.gone("md5_password_rejected")
+            op.gone("old_password_rejected")
             wait_until(lambda: not refusal(leader.write_port), BOUND, "the pooler admits the role")
         create = "EXECUTE format('CREATE ROLE r%s LOGIN PASSWORD %L', i, 'md5' || md5('x'))"
         leader.sql("DO $$BEGIN FOR i IN 1..3000 LOOP %s; END LOOP; END$$" % create, BOUND)
-        op.finds("md5_password_rejected", leader, r"role r1 .*: 1000; also r10, ", "password")
+        op.finds("old_password_rejected", leader, r"role r1 .*: 1000; also r10, ", "password")
     finally:
         cluster.stop()
