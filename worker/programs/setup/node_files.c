@@ -27,8 +27,9 @@ static enum err_code check_writable(
 	const struct setup *s, const char *dir, bool by_agent, struct err *err)
 {
 	char nearest[LIMIT_PATH];
-	AUTO_ROOT scope = by_agent ? (struct root_scope){ 0 }
-				   : root_for_new_file(ROOT_CREATES_NODE, s->config);
+	AUTO_ROOT scope = { 0 };
+	if (!by_agent)
+		scope = root_for_new_file(ROOT_CREATES_NODE, s->config);
 	snprintf(nearest, sizeof(nearest), "%s", dir);
 	while (access(nearest, F_OK) != 0 && errno == ENOENT && strrchr(nearest, '/') > nearest)
 		*strrchr(nearest, '/') = '\0';
