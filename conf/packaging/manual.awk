@@ -111,7 +111,11 @@ list && /^          / {
 list {
 	sub(/^ +/, "")
 	at = match($0, /  +/)
-	printf ".TP\n\\fB%s\\fR\n%s\n", plain(substr($0, 1, at - 1)), plain(substr($0, at + RLENGTH))
+	text = substr($0, at + RLENGTH)
+	# man cannot break a long list of choices that has no blanks.
+	if (text ~ /\([a-z|-]+\)$/)
+		gsub(/\|/, ", ", text)
+	printf ".TP\n\\fB%s\\fR\n%s\n", plain(substr($0, 1, at - 1)), plain(text)
 	next
 }
 {
