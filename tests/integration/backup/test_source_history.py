@@ -113,7 +113,8 @@ def test_init_finds_the_history_after_an_exchange_of_sites_and_after_a_move(work
         said = spare[0].ok("pgregent", "init", "--no-start", "--from-backup", shared, "--from-stanza", "main")
         assert "WARNING: the stanza site2 is of the same database" in said
         assert "WARNING: the stanza main ends with a demotion" in said and "at the other site, " + second.address in said, said
-        assert "WARNING" not in spare[1].ok("pgregent", "init", "--no-start", "--from-backup", shared, "--cluster", "site2")
+        said = spare[1].ok("pgregent", "init", "--no-start", "--from-backup", shared, "--cluster", "site2")
+        assert said.count("WARNING") == 1 and "WARNING: the original is linked to the site main" in said, said
 
         assert "pgregentctl backup new-repository" in second.ok("pgregent", "set", "--backup", moved)
         wait_until(lambda: "ended" in notes(shared, "site2")[0], BOUND, "the leader notes the move")
