@@ -393,7 +393,7 @@ static bool follow_slot(struct server *srv, struct known_slot *e)
 	if (slot_is_placeholder(srv, slot))
 		return note_missing(srv, e, true);
 	/* After an undone restore, the slot is back with the old data, but its client is not. */
-	if (e->record.physical && !slot->logical && lost_with_data(srv, e))
+	if (e->record.physical && !e->record.inherited && !slot->logical && lost_with_data(srv, e))
 		return note_missing(srv, e, false);
 	/* A physical slot of that name will be dropped, because its definition differs. */
 	if (!slot->logical && p != NULL)
