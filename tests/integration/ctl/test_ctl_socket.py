@@ -136,7 +136,9 @@ def test_config_changed_meanwhile(it):
         return 200, dict(it.config, ttl=29 + len(seen))
     it.answers["n0", "GET", "/config"] = config
     code, _, err = it.run("edit-config", "-s", "postgresql.pg_hba=['# a', '# b']", "--force")
-    assert code == 1 and err == "Error: Config modification aborted due to concurrent changes\n" and not it.asked("PATCH", "/config")
+    assert code == 1 and not it.asked("PATCH", "/config")
+    assert err.splitlines() == ["Warning: could not check whether the own configuration of a member overrides this change",
+                                "Error: Config modification aborted due to concurrent changes"]
     del it.answers["n0", "GET", "/config"]
     assert "Configuration changed" in it.run("edit-config", "-s", "ttl=40", "--force")[1]
     assert json.loads(it.mocks["n0"].seen[-1][2]) == {"ttl": 40}
