@@ -5,6 +5,7 @@ import datetime
 import glob
 import json
 import os
+import pathlib
 import shutil
 import signal
 import socket
@@ -340,6 +341,8 @@ def test_repeated_fences_bring_a_longer_ttl(work):
                 with contextlib.suppress(ProcessLookupError):
                     os.kill(pid, signal.SIGCONT)
             c.wait_leader(BOUND)
+            # The worker saves its events only after a change of role, and the next round stops it.
+            wait_until(lambda: '"demoting"' in pathlib.Path(n0.run, "it.n0/events.json").read_text(), BOUND, "the events are saved")
         advice = ("repeated_fences", None, "2 times in the last 24 hours with ttl 8; the recommended ttl is 16")
         finds(c, advice)
         Ctl(c).ok("edit-config", "--force", "-s", "member_slots_ttl=600")
