@@ -83,8 +83,8 @@ static const char *advice_for(
 	if (lost->physical)
 		return "Its client gets an error if WAL is missing, and then needs a new base "
 		       "backup. Declare the slot under slots, with the type physical, so that "
-		       "every member has it. Otherwise this warning ends when the slot exists "
-		       "again, or after a day.";
+		       "every member has it. Otherwise this warning ends when its client "
+		       "streams again, or after a day.";
 	if (!slot_records_blocks(ex->server, lost))
 		return "To keep the slot, declare it under slots, or turn "
 		       "postgresql.keep_logical_slots on. Then create it again, and give its "
