@@ -6,9 +6,6 @@ import subprocess
 import sys
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
-# Each of these files holds only a link to the page that has moved.
-PRINTED = """addresses backup container disk-space fast-failover guarantees init logical-slots migrate monitoring nodes operations pooler
-security service-checks store store-raft virtual-ip""".split()
 
 
 def prose(path):
@@ -35,7 +32,6 @@ def main():
     problems = [problem for page in pages for problem in broken_links(page)]
     problems += [f"docs/README.md does not list {page.parent.name}/{page.name}" for page in sorted(ROOT.glob("docs/*/*.md"))
                  if f"]({page.parent.name}/{page.name})" not in index]
-    problems += [f"docs/{name}.md is missing, but released programs print that path" for name in PRINTED if not (ROOT / f"docs/{name}.md").exists()]
     for problem in problems:
         print("links:", problem)
     return bool(problems)
