@@ -20,12 +20,21 @@
 #define START_NEEDS_SHORT_LEASE  16
 #define FENCE_OUTLIVES_WORKER    17
 #define REWRITE_AFTER_BOOT       18
+#define PROMISE_FOR_ASKED_LENGTH 19
 #ifndef WITHOUT
 #define WITHOUT 0
 #endif
 #define KEEP(step, correct, wrong) (WITHOUT == step -> (wrong) : (correct))
 
-#define L      3 /* ticks */
+/* The length changes with the epoch: check.sh makes each of the leader's two epochs the short one in
+ * turn. A member that has read another value than the leader believes in SHORT. */
+#ifndef SHORT_EPOCH
+#define SHORT_EPOCH 0
+#endif
+#define LONG  3 /* ticks */
+#define SHORT 2
+#define L(epoch) ((epoch) == SHORT_EPOCH -> SHORT : LONG)
+
 #define KILL   1 /* from the fence's deadline until PostgreSQL is dead, at most */
 #define MARGIN KEEP(MARGIN_FOR_THE_KILL, KILL, 0)
 /* The leader key has the versions 1 to 3 while the first leader holds it. That member arms the
@@ -121,7 +130,7 @@ active proctype leader_worker()
 	do
 	/* The first lease needs no grant, because no voter knows the epoch yet. */
 	:: d_step { fence_epoch == 0 && has_dcs_lease && held != 0 && held < VERSIONS ->
-		fence_epoch = held; fence_left = L - MARGIN
+		fence_epoch = held; fence_left = L(held) - MARGIN
 	}
 	:: d_step { may_ask -> ask(1) }
 	:: d_step { may_ask -> ask(3) }
@@ -178,19 +187,20 @@ active proctype leader_supervisor()
 #define continues(i) (request[i].epoch == promise[i].epoch && KEEP(NO_GRANT_AFTER_VOTE, !voted[i], true))
 #define is_new(i) KEEP(NO_GRANT_OF_OLDER_EPOCH, request[i].epoch > promise[i].epoch, request[i].epoch != promise[i].epoch)
 #define agrees(other, i) (vote[other].epoch != 0 && KEEP(VOTES_OF_ONE_EPOCH, vote[other].epoch == vote[i].epoch, true))
-#define lease_left(i) KEEP(COUNT_FROM_SENDING, answer_left[i], L - MARGIN)
+#define lease_left(i) KEEP(COUNT_FROM_SENDING, answer_left[i], L(fence_epoch) - MARGIN)
 
 /* The leader's side of the exchange with standby i, and the standby itself. A datagram stays until
  * the next one replaces it, so it can be lost, late, or delivered twice. */
 proctype standby(byte i)
 {
 	do
-	:: d_step { asked.epoch != 0 -> copy(request[i], asked); request_left[i] = L - MARGIN }
+	:: d_step { asked.epoch != 0 -> copy(request[i], asked); request_left[i] = L(asked.epoch) - MARGIN }
 	:: d_step { request[i].epoch != 0 ->
 		answer_epoch[i] = 0; answer_left[i] = KEEP(GRANT_NAMES_EPOCH, 0, request_left[i]);
 		if
 		:: is_voter(i) && (continues(i) || is_new(i)) ->
-			copy(promise[i], request[i]); promise_left[i] = L; voted[i] = false;
+			copy(promise[i], request[i]); voted[i] = false;
+			promise_left[i] = KEEP(PROMISE_FOR_ASKED_LENGTH, L(request[i].epoch), SHORT);
 			answer_left[i] = request_left[i]; answer_epoch[i] = (request_left[i] > 0 -> request[i].epoch : 0)
 		:: else
 		fi
