@@ -89,7 +89,7 @@ enum err_code etcd_args_make(struct etcd_args *a, const struct raft_settings *s,
 	/* A single node waits for this time at each start. A managed one gets partners while it
 	 * runs. */
 	bool single = s->managed ? s->quick_election : s->partner_count == 0;
-	add(b, "--heartbeat-interval=%d", single ? 100 : 200);
+	add(b, "--heartbeat-interval=%d", single ? 100 : 300);
 	add(b, "--election-timeout=%d", single ? 500 : 1500);
 	add(b, "--pre-vote=true");
 	add(b, "--snapshot-count=%d", begin == ETCD_SNAPSHOTS ? 1 : 10000);

@@ -61,7 +61,9 @@ static bool clean_environment(const void *unused)
 			!is_withheld(name) || unsetenv(name) < 0)
 			v++;
 	}
-	return true;
+	/* This etcd has a few requests a second. With more threads, Go spends most of its time on
+	 * waking them. */
+	return setenv("GOMAXPROCS", "1", 0) == 0;
 }
 
 struct proxy {
