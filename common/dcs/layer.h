@@ -10,6 +10,9 @@
 
 #define DCS_LEASE    48
 #define DCS_ANYWHERE (-1) /* the endpoint that is in use */
+/* The same, but it may take all the time. For a renewal, whose retries go to the other endpoints.
+ */
+#define DCS_IN_USE (-2)
 
 struct dcs_layer;
 struct dcs_task;

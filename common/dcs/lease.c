@@ -151,7 +151,7 @@ static void on_kept(struct dcs_layer *l, const struct dcs_said *said, void *arg)
 		t->sent_at_ms = said->sent_at_ms;
 		t->granted_ttl_ms = said->ttl_ms;
 		t->reign = said->reign;
-		if (t->endpoint != DCS_ANYWHERE)
+		if (t->endpoint >= 0)
 			t->endpoint = said->endpoint;
 		task_run(t);
 		return;

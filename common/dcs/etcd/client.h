@@ -25,6 +25,7 @@ struct etcd_tries {
 	int64_t deadline_ms, sent_at_ms, pause_ms;
 	unsigned endpoint, tried;
 	bool fresh;	 /* on connections of its own, each endpoint once */
+	bool undivided;	 /* an attempt may take all the time that is left */
 	bool maybe_done; /* by an attempt that has no clear answer */
 	bool waits;	 /* for a first endpoint */
 	bool failed_over;

@@ -39,7 +39,7 @@ int etcd_client_route(struct etcd_client *c, bool other)
 {
 	const struct etcd_hosts *h = c->hosts;
 	c->renewed_at = other && h->count > 0 ? (c->renewed_at + 1) % h->count : h->current;
-	return other ? (int)c->renewed_at : DCS_ANYWHERE;
+	return other ? (int)c->renewed_at : DCS_IN_USE;
 }
 
 void etcd_client_use(struct etcd_client *c, unsigned endpoint)
@@ -94,7 +94,8 @@ void etcd_tries_begin(
 	t->deadline_ms = deadline_ms;
 	t->pause_ms = PAUSE_FIRST_MS;
 	t->endpoint = c->hosts->current;
-	if (endpoint != DCS_ANYWHERE && c->hosts->count > 0) {
+	t->undivided = endpoint == DCS_IN_USE;
+	if (endpoint >= 0 && c->hosts->count > 0) {
 		t->endpoint = (unsigned)endpoint % c->hosts->count;
 		t->fresh = true;
 	}
@@ -183,6 +184,8 @@ void etcd_tries_send(struct etcd_tries *t, struct http_request *req, http_done_f
 	bool patient = http_needs_patience(h->http, req->url);
 	t->unlisted = false;
 	t->sent_at_ms = clock_boot_ms();
+	if (req->deadline_ms == 0 && t->undivided)
+		req->deadline_ms = t->deadline_ms;
 	if (req->deadline_ms == 0)
 		req->deadline_ms = t->sent_at_ms +
 				   etcd_hosts_share_ms(h, t->deadline_ms - t->sent_at_ms, patient);

@@ -177,6 +177,21 @@ static void fails(struct etcd_tries *t, int64_t after_ms, const char *why)
 
 /* ---- a request ---- */
 
+static void a_renewal_has_all_its_time_at_the_endpoint_in_use(void **state)
+{
+	(void)state;
+	struct etcd_tries t;
+	begin(&t, etcd_client_route(&r.c, false));
+	assert_string_equal(etcd_tries_endpoint(&t), "http://a");
+	assert_int_equal(r.sent.deadline_ms - r.now_ms, 10000);
+	assert_false(r.sent.fresh);
+	fails(&t, 0, "refused");
+	fires(&t.timer, 0, 0);
+	assert_string_equal(etcd_tries_endpoint(&t), "http://b");
+	fails(&t, 10000, "timed out");
+	assert_string_equal(r.gave_up, "timed out");
+}
+
 static void each_endpoint_then_a_pause_until_the_time_is_up(void **state)
 {
 	(void)state;
@@ -261,7 +276,7 @@ static void a_request_keeps_its_endpoint_in_a_new_list(void **state)
 	struct etcd_tries t;
 	begin(&t, 1);
 	r.hosts.current = 1;
-	assert_int_equal(etcd_client_route(&r.c, false), DCS_ANYWHERE);
+	assert_int_equal(etcd_client_route(&r.c, false), DCS_IN_USE);
 	etcd_client_renumber(&r.c, list, 2);
 	assert_string_equal(etcd_tries_endpoint(&t), "http://b");
 	assert_string_equal(etcd_hosts_current(&r.hosts), "http://b");
@@ -379,6 +394,7 @@ int main(void)
 {
 #define TEST(f) cmocka_unit_test_setup_teardown(f, set_up, tear_down)
 	const struct CMUnitTest tests[] = {
+		TEST(a_renewal_has_all_its_time_at_the_endpoint_in_use),
 		TEST(each_endpoint_then_a_pause_until_the_time_is_up),
 		TEST(one_that_was_sent_to_an_endpoint_asks_each_once),
 		TEST(what_to_do_is_not_hidden_by_a_timeout),

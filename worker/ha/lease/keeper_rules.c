@@ -191,7 +191,9 @@ static void renew(struct keeper *k, struct keeper_plan *plan, bool other, int64_
 {
 	int64_t gap = k->unanswered_since_ms ? min64(keeper_first_gap_ms(k), KEEPER_REPEAT_MS)
 					     : keeper_first_gap_ms(k);
-	int64_t budget = max64(min64(k->ttl_ms / 6, k->retry_timeout_ms), 500);
+	/* A longer ttl gives a slow DCS more time, as long as places are left for the retries. */
+	int64_t limit = max64(k->retry_timeout_ms, KEEPER_OPEN_SLOW * keeper_renew_interval_ms(k));
+	int64_t budget = max64(min64(k->ttl_ms / 6, limit), 500);
 	if (other || !k->unanswered_since_ms || !k->resend_at_ms) {
 		k->resend_at_ms = now_ms + gap;
 		k->resend_busy_ms = k->busy_ms;

@@ -95,6 +95,7 @@ struct keeper_action {
 #define KEEPER_ACTIONS_MAX	8
 #define KEEPER_OPEN_MAX		10   /* maximum number of renewals that await a response */
 #define KEEPER_OPEN_REGULAR	2    /* places among them that slow retries must leave free */
+#define KEEPER_OPEN_SLOW	4    /* regular renewals that may overlap beyond retry_timeout */
 #define KEEPER_REGAIN_MS	500  /* longest wait to recreate a deleted leader key */
 #define KEEPER_REPEAT_MS	200  /* interval between retries of a renewal without a response */
 #define KEEPER_REPEAT_BUDGET_MS 1000 /* longest timeout of a repeated renewal */
