@@ -119,6 +119,17 @@ const struct link_events inbox_events = {
 
 /* ---- the store ---- */
 
+/* The member key moves to a DCS lease of the new length when it is written next. */
+static void take_tuning(struct worker *w)
+{
+	if (!settings_take_tuning(&w->g.set, &w->store.c->tuning))
+		return;
+	keeper_config(&w->store, observe_unproven(&w->server));
+	store_reconfigure(&w->store);
+	stale_member(&w->g);
+	turn_want(&w->g, "fast_failover");
+}
+
 static void on_view(void *arg)
 {
 	struct worker *w = arg;
@@ -126,6 +137,7 @@ static void on_view(void *arg)
 	pgu_snapshot(&w->server);
 	restore_snapshot(&w->server);
 	config_take_dynamic(&w->config);
+	take_tuning(w);
 }
 
 static void on_settled(void *arg)

@@ -8,7 +8,7 @@ const LAG_FRESH_MS = 5000;
 const shortLease = ({fast_failover: f}) => f?.active && `fast_failover after ${f.lease_ms} ms, voted by ${f.voters.join(' and ')}`;
 
 const lease = (m, {settings}) => Number.isFinite(m.lease_left_ms) &&
-  [`${duration(m.lease_left_ms / 1000)} left of ${duration(settings.ttl_ms / 1000)}`, shortLease(m)];
+  [`${duration(m.lease_left_ms / 1000)} left of ${duration((m.fast_failover?.dcs_lease_ms ?? settings.ttl_ms) / 1000)}`, shortLease(m)];
 
 const dcs = ({dcs: d}) => d && (d.reachable === false ? 'does not respond' : Number.isFinite(d.latency_ms) && `responds in ${d.latency_ms} ms`);
 

@@ -35,6 +35,7 @@ static const struct row {
 	[DCS_SET_PG_UPGRADE] = { "pg_upgrade", "pg_upgrade", DCS_ACT_PUT },
 	[DCS_SET_REPOSITORY] = { "repository", "repository", DCS_ACT_PUT },
 	[DCS_SET_VIP] = { "vip", "vip", DCS_ACT_PUT },
+	[DCS_SET_TUNING] = { "fast_failover", "fast_failover", DCS_ACT_PUT },
 	[DCS_SET_RESTORE] = { "restore", "restore", DCS_ACT_PUT },
 	[DCS_SET_OPERATION] = { "operation", "operation", DCS_ACT_PUT },
 	[DCS_REVOKE] = { "revoke leader", "leader", DCS_ACT_DELETE, DCS_WHEN_AT },

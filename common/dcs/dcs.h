@@ -68,6 +68,7 @@ enum dcs_op_kind {
 	DCS_SET_OPERATION,
 	DCS_SET_REPOSITORY,
 	DCS_SET_VIP,
+	DCS_SET_TUNING, /* only where dcs_writes_two() holds, as for the short lease */
 	/* Delete the leader key of the member .value at its version, and that member's key. Only
 	 * where dcs_writes_two() holds. The view learns of it from the watch, so it is complete. */
 	DCS_REVOKE,

@@ -15,6 +15,7 @@
 #include "common/dcs/operation_key.h"
 #include "common/dcs/pg_upgrade_key.h"
 #include "common/dcs/restore_key.h"
+#include "common/dcs/tuning_key.h"
 #include "common/ext/json.h"
 #include "common/ext/stop_keys.h"
 #include "common/model/by_name.h"
@@ -393,11 +394,20 @@ static void decode_vip(struct cluster *c, const struct dcs_kv *kv)
 		.holder_id = key_number(v, "id", INT64_MAX),
 		.epoch = key_number(v, "epoch", INT64_MAX),
 		.short_ms = key_number(v, "short_ms", LIMIT_SHORT_LEASE_MAX_MS),
+		.watcher = key_number(v, "watcher", INT64_MAX),
+		.watched_ms = key_number(v, "watched_ms", LIMIT_SHORT_LEASE_MAX_MS),
 		.lease_ms = key_number(v, "lease_ms", VIP_LEASE_MAX_MS) };
 	if (key_text(v, "member", key.member, sizeof(key.member)) &&
 		key_text(v, "address", key.address, sizeof(key.address)))
 		c->vip = key;
 	c->vip.version = kv->version;
+}
+
+static void decode_tuning(struct cluster *c, const struct dcs_kv *kv)
+{
+	json_auto_t *v = json_read(kv->value, kv->value_len, NULL);
+	lease_tuning_decode(v, &c->tuning);
+	c->tuning.version = kv->version;
 }
 
 static int member_order(const void *a, const void *b)
@@ -469,6 +479,8 @@ static void decode_one(struct cluster *c, const struct dcs_kv *stored, struct hi
 		decode_operation(c, kv);
 	else if (strcmp(k, "vip") == 0)
 		decode_vip(c, kv);
+	else if (strcmp(k, "fast_failover") == 0)
+		decode_tuning(c, kv);
 	if (!was_understood(c, stored))
 		note_unreadable(c, stored);
 }

@@ -8,6 +8,7 @@
 
 #include "common/core/limits.h"
 #include "common/model/forecast.h"
+#include "common/model/lease_tuning.h"
 #include "common/model/operation_lock.h"
 #include "common/model/pg_upgrade.h"
 #include "common/model/restore.h"
@@ -200,6 +201,7 @@ struct cluster {
 	struct operation_lock operation;
 	struct cluster_repository repository;
 	struct vip_key vip;
+	struct lease_tuning tuning;
 	/* members, sorted by name */
 	struct member *members; /* owned */
 	unsigned member_count;

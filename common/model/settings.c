@@ -81,3 +81,29 @@ int64_t settings_fence_margin_ms(int64_t ttl_ms)
 {
 	return fence_margin_ms(ttl_ms);
 }
+
+const char *settings_short_lease_obstacle(const struct settings *s)
+{
+	if (s->pause)
+		return "the cluster is in maintenance mode";
+	if (s->failsafe_mode)
+		return "failsafe_mode is on";
+	if (s->watchdog_mode == WATCHDOG_REQUIRED)
+		return "watchdog.mode is required, and a watchdog cannot enforce so short a lease";
+	return settings_sync_mode(s) == SYNC_OFF ? "replication is asynchronous" : NULL;
+}
+
+bool settings_take_tuning(struct settings *s, const struct lease_tuning *tuning)
+{
+	if (!s->fast_failover_auto)
+		return false;
+	int64_t lease_ms = lease_level_ms(lease_tuning_level(tuning));
+	bool patient = tuning->patient && settings_short_lease_obstacle(s) == NULL;
+	bool changes = lease_ms != s->fast_failover_ms || patient != s->patient;
+	s->fast_failover_ms = lease_ms;
+	s->patient = patient;
+	s->loop_wait_ms = s->configured_loop_wait_ms = settings_configured_loop_wait_ms(s);
+	if (patient && s->loop_wait_ms < PATIENT_LOOP_WAIT_MS)
+		s->loop_wait_ms = PATIENT_LOOP_WAIT_MS;
+	return changes;
+}

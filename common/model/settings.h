@@ -48,7 +48,10 @@ struct settings {
 	bool failsafe_mode;
 	int64_t fast_failover_ms; /* the short lease; 0 = none */
 	bool fast_failover_observes;
-	bool protect_commits; /* PostgreSQL loads the server module */
+	/* With auto, settings_take_tuning() sets fast_failover_ms, `patient` and loop_wait_ms. */
+	bool fast_failover_auto, patient;
+	int64_t configured_loop_wait_ms; /* 0 = loop_wait_ms is that */
+	bool protect_commits;		 /* PostgreSQL loads the server module */
 	bool pause, pause_enforce;
 	/* pgregentctl stop was run for the whole cluster, and for this member by its name. */
 	bool stopped_cluster, stopped_member;
@@ -101,6 +104,25 @@ static inline bool settings_manage_standby_slots(const struct settings *s, int32
 {
 	return s->manage_standby_slots && s->use_slots && major >= 17;
 }
+/* The length of this member's lease in the DCS. */
+static inline int64_t settings_dcs_lease_ms(const struct settings *s)
+{
+	return s->patient && s->ttl_ms < PATIENT_TTL_MS ? PATIENT_TTL_MS : s->ttl_ms;
+}
+static inline int64_t settings_configured_loop_wait_ms(const struct settings *s)
+{
+	return s->configured_loop_wait_ms != 0 ? s->configured_loop_wait_ms : s->loop_wait_ms;
+}
+/* The time after which the virtual IP and the pooler give a silent machine up, or 0. With auto they
+ * do that only while the cluster has the short lease. */
+static inline int64_t settings_silence_ms(const struct settings *s)
+{
+	return !s->fast_failover_auto || s->patient ? s->fast_failover_ms : 0;
+}
+/* Why the settings alone rule a short lease out, or NULL. */
+const char *settings_short_lease_obstacle(const struct settings *s);
+/* Derives the timings of fast_failover: auto. Returns whether one has changed. */
+bool settings_take_tuning(struct settings *s, const struct lease_tuning *tuning);
 void settings_sort_slots(struct settings *s);
 /* NULL = none */
 const struct permanent_slot *settings_permanent_peek(const struct settings *s, const char *name);

@@ -3,6 +3,8 @@
 
 #include "common/core/margin.h"
 
+#define STEADY_MS 3000
+
 const int64_t observed_leases_ms[OBSERVED_LEASES] = { 1000, 1500, 2000, 3000, 5000, 10000 };
 
 uint64_t heartbeat_id(const uint8_t key[static HEARTBEAT_KEY_BYTES])
@@ -23,9 +25,32 @@ int64_t short_lease_usable_ms(int64_t lease_ms)
 	return lease_ms - short_lease_margin_ms(lease_ms);
 }
 
+int64_t short_lease_survives_ms(int64_t lease_ms)
+{
+	return short_lease_usable_ms(lease_ms) - short_lease_interval_ms(lease_ms);
+}
+
 int64_t short_lease_doubt_ms(int64_t lease_ms)
 {
 	return short_lease_usable_ms(lease_ms) / 2;
+}
+
+int heartbeat_peer_index(const struct heartbeat_report *report, uint64_t id)
+{
+	for (int i = 0; id != 0 && i < HEARTBEAT_PEERS; i++) {
+		if (report->peers[i].id == id)
+			return i;
+	}
+	return -1;
+}
+
+bool heartbeat_peer_is_steady(
+	const struct heartbeat_report *report, uint64_t id, int64_t lease_ms, int64_t now_ms)
+{
+	int i = heartbeat_peer_index(report, id);
+	return i >= 0 && report->peers[i].answered_ms != 0 &&
+	       now_ms - report->peers[i].steady_since_ms >= STEADY_MS &&
+	       now_ms - report->peers[i].answered_ms < short_lease_doubt_ms(lease_ms);
 }
 
 int64_t short_lease_recommended_ms(const struct heartbeat_report *report)

@@ -3,6 +3,7 @@
  * fixed widths and no padding. Times are boot-time milliseconds of this machine. */
 #pragma once
 #include <stdbool.h>
+#include <stddef.h>
 #include <stdint.h>
 
 #define HEARTBEAT_KEY_BYTES 32
@@ -28,7 +29,7 @@ struct heartbeat_address {
 
 struct heartbeat_roster {
 	struct heartbeat_address listen;
-	int64_t lease_ms; /* it paces this member's requests; 0 = this member does not lead */
+	int64_t lease_ms; /* it paces this member's requests; 0 = it sends none */
 	uint64_t count;
 	struct heartbeat_member {
 		uint8_t key[HEARTBEAT_KEY_BYTES];
@@ -53,13 +54,25 @@ struct heartbeat_report {
 	/* All voters have voted that this lease has ended. */
 	int64_t ended_epoch;
 	uint64_t ended_leader;
+	/* When each of peers last sent a request, by the time of its receipt; 0 = never. No request
+	 * that came before made_ms is missing. */
+	int64_t made_ms, asked_ms[HEARTBEAT_PEERS];
 };
+/* MSG_HEARTBEAT_REPORT has only this much, and MSG_HEARTBEAT_WHOLE_REPORT all of it. */
+#define HEARTBEAT_REPORT_FIRST_BYTES offsetof(struct heartbeat_report, made_ms)
 
 uint64_t heartbeat_id(const uint8_t key[static HEARTBEAT_KEY_BYTES]);
 int64_t short_lease_interval_ms(int64_t lease_ms); /* between two requests */
 /* From the sending of a granted request until the supervisor kills PostgreSQL. */
 int64_t short_lease_usable_ms(int64_t lease_ms);
+/* The longest stall that cannot make the lease expire. */
+int64_t short_lease_survives_ms(int64_t lease_ms);
 /* A voter whose last grant is older than this counts as silent. */
 int64_t short_lease_doubt_ms(int64_t lease_ms);
+/* The index in report->peers, or -1. */
+int heartbeat_peer_index(const struct heartbeat_report *report, uint64_t id);
+/* Whether that peer has been answering without a gap for some seconds. */
+bool heartbeat_peer_is_steady(
+	const struct heartbeat_report *report, uint64_t id, int64_t lease_ms, int64_t now_ms);
 /* The shortest of observed_leases_ms that is one step above all that would have expired, or 0. */
 int64_t short_lease_recommended_ms(const struct heartbeat_report *report);

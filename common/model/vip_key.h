@@ -23,7 +23,11 @@ struct vip_key {
 	char address[VIP_ADDRESS_BYTES];
 	/* The holder removes the address when the short lease of this epoch expires; 0 = none. */
 	int64_t epoch;
-	/* The holder removes the address so long after it sent this write; 0 = no such promise. */
+	/* A holder of release 0.3.0 or 0.4.0 removes the address so long after it sent this write;
+	 * 0 = no such promise. */
 	int64_t short_ms;
+	/* The holder removes the address watched_ms after it sent this write, or the last request
+	 * that the heartbeat process `watcher` has answered; 0 = no such promise. */
+	int64_t watcher, watched_ms;
 	bool served; /* the address was on the holder's interface when it wrote this */
 };

@@ -164,8 +164,9 @@ static json_t *settings_of(const struct status_source *s)
 	};
 	const struct settings *set = s->set;
 	return json_pack("{s:I,s:I,s:I,s:I,s:s,s:b,s:i,s:i,s:b,s:b,s:b,s:b}", "ttl_ms",
-		(json_int_t)set->ttl_ms, "loop_wait_ms", (json_int_t)set->loop_wait_ms,
-		"retry_timeout_ms", (json_int_t)set->retry_timeout_ms, "maximum_lag_on_failover",
+		(json_int_t)set->ttl_ms, "loop_wait_ms",
+		(json_int_t)settings_configured_loop_wait_ms(set), "retry_timeout_ms",
+		(json_int_t)set->retry_timeout_ms, "maximum_lag_on_failover",
 		(json_int_t)set->maximum_lag_on_failover, "synchronous_mode",
 		modes[settings_sync_mode(set)], "synchronous_mode_strict", set->sync_strict,
 		"synchronous_node_count", (int)set->sync_node_count, "quorum",

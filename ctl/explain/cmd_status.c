@@ -152,8 +152,9 @@ static void add_short_lease(const json_t *leader, struct buf *text)
 	const json_t *voters = json_path(leader, "fast_failover.voters");
 	if (!json_is_true(json_path(leader, "fast_failover.active")))
 		return;
-	buf_addf(text, "; fast_failover after %lld ms, voted by",
-		(long long)json_path_int(leader, "fast_failover.lease_ms"));
+	buf_addf(text, "; fast_failover after %lld ms%s, voted by",
+		(long long)json_path_int(leader, "fast_failover.lease_ms"),
+		json_is_true(json_path(leader, "fast_failover.auto")) ? " (auto)" : "");
 	for (size_t i = 0; i < json_array_size(voters); i++)
 		buf_addf(text, "%s %s", i > 0 ? " and" : "",
 			json_string_value(json_array_get(voters, i)));
@@ -166,7 +167,9 @@ static void print_lease(const json_t *status, const json_t *leader)
 		return;
 	text_of_duration(json_path_int(leader, "lease_left_ms"), &text);
 	buf_adds(&text, " left of ");
-	text_of_duration(json_path_int(status, "settings.ttl_ms"), &text);
+	int64_t lease_ms = json_path_int(leader, "fast_failover.dcs_lease_ms");
+	text_of_duration(
+		lease_ms != 0 ? lease_ms : json_path_int(status, "settings.ttl_ms"), &text);
 	add_short_lease(leader, &text);
 	text_paragraph(COLOUR_NONE, "Lease:", INDENT, buf_str(&text));
 }

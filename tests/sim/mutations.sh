@@ -57,7 +57,7 @@ service: a leader that fails its checks stays (X196) | worker/ha/outage/unfit_le
 service: a standby need not pass its checks (X196) | worker/ha/outage/unfit_leader.c | m->service == SERVICE_PASSED && | true &&
 vip: the leader does not wait for the lease (S30) | worker/ha/lease/vip_lease.c | f->c->vip.released || is_due(t, lease_end_ms(t)); | f->c->vip.released || is_due(t, lease_end_ms(t) - 5000);
 vip: the key is released before the address is removed (S30) | worker/ha/lease/vip_lease.c | } else if (l->gone_ms != 0) {@@NL@@		remove_address(t); | } else if (l->gone_ms != 0 && !is_mine) {@@NL@@		remove_address(t);
-vip: a replica does not keep its promise (S30) | worker/ha/lease/vip_lease.c | if (l->promised_ms == 0 || | if (true ||
+vip: a replica does not keep its promise (S30) | worker/ha/lease/vip_lease.c | if (l->promise.until_ms == 0 || | if (true ||
 vip: a fenced leader keeps the address (S30) | worker/ha/lease/vip_lease.c | f->withdraws || f->arming->expired | f->withdraws
 vip: a new worker keeps the address of a fenced leader (S30) | worker/ha/lease/vip_lease.c | if (l->inherited && short_ms != 0 && | if (false &&
 vip: a new worker keeps the address of another holder (S30) | worker/ha/lease/vip_lease.c | l->gone_ms = max64(l->gone_ms, t->now_ms + key->lease_ms); | l->inherited = str_eq(key->member, t->f->name) && !key->released;
@@ -65,9 +65,9 @@ vip: the kernel is taken to be at most 1 s late (S30) | common/core/ipc/vip_cont
 vip: a dead link does not count (V30) | worker/ha/lease/vip_lease.c | if (link_fails || | if (false ||
 vip: a dead pooler does not count (V30) | worker/ha/lease/vip_lease.c | || pooler_fails || | ||
 vip: a leader that cannot serve passes no lease on (V30) | worker/ha/lease/vip_lease.c | (takes || passes_on) && | takes &&
-vip: a replica makes no promise (V30) | worker/ha/lease/vip_lease.c | return promises ? | return false ?
-vip: a stall of the worker moves the address | worker/ha/lease/vip_lease.c | heard_holder_ms(t) + key->short_ms / 2 | 0
-vip: the loss of the leader moves the address from a replica | worker/ha/lease/vip_lease.c | (f->pooler_runs ? f->set->ttl_ms : 0) | 0
+vip: a replica makes no promise (V30) | worker/ha/lease/vip_promise.c | if (length_ms == 0 || | if (true ||
+vip: a stall of the worker moves the address | worker/ha/lease/vip_promise.c | max64(seen_ms, report->asked_ms[holder]) | seen_ms
+vip: the loss of the leader moves the address from a replica | worker/ha/lease/vip_lease.c | (f->pooler_runs ? settings_dcs_lease_ms(f->set) : 0) | 0
 vip: the leader does not give way (X275) | worker/ha/outage/unfit_leader.c | i = 0; s->v->service.lacks_vip && | i = 0; false &&
 vip: the leader gives way to a member without the address (X275) | worker/ha/outage/unfit_leader.c | if (m->vip_offer != VIP_OFFER_READY || | if (false ||
 vip: a standby without the address races like any other (X276) | worker/ha/election/race.c | i = 0; s->v->service.lacks_vip && | i = 0; false &&
@@ -114,6 +114,9 @@ keeper: a key of my name is mine, whoever took it (X83) | worker/ha/lease/keeper
 short lease: it is not enforced | supervisor/fence/guard.c | return min64(at_ms, short_fence_ms(g)); | return at_ms;
 short lease: a voter votes early | worker/programs/heartbeat/exchange.c | .until_ms = now_ms + d->lease.lease_ms | .until_ms = now_ms + d->lease.lease_ms / 4
 short lease: it ends without the DCS | worker/ha/lease/arming.c | return held > epoch || | return held > epoch || a->phase == ARMING_DISARMING ||
+auto: a false failover raises nothing | worker/ha/lease/arming.c | plan.expired_lease_ms = a->lease.lease_ms; | plan.expired_lease_ms = 0;
+auto: the DCS is never patient | worker/ha/lease/tuner.c | key->patient = patient; | key->patient = false;
+auto: heartbeats extend no promise | worker/ha/lease/vip_promise.c | peer->answered_ms != 0 && | false &&
 short lease: the leader cannot leave it | worker/ha/lease/arming.c | plan->rewrites_key = true; | plan->rewrites_key = false;
 keeper: the lease counts from the answer | worker/ha/lease/keeper_rules.c | k->lease_until_ms = ev->sent_at_ms + ttl; | k->lease_until_ms = now_ms + ttl + 2000;
 keeper: unknown counts as renewed | worker/ha/lease/keeper_rules.c | if (k->open)@@NL@@		k->open--;@@NL@@ | 	struct keeper_event yes = *ev;@@NL@@	yes.outcome = yes.outcome == HA_OUT_UNKNOWN ? HA_OUT_OK : yes.outcome;@@NL@@	ev = &yes;@@NL@@

@@ -233,6 +233,20 @@ void short_lease_follow(struct sim *s, int node); /* after each event of its wor
 void short_lease_take_report(struct sim *s, int node);
 void short_lease_describe_member(const struct sim_node *n, struct member *m);
 enum dcs_outcome short_lease_revoke(struct sim *s, const struct sim_op *op);
+/* agent/tuning.c: fast_failover: auto */
+#define TUNING_SEEDS_FROM 6300000000ull
+#define TUNING_SEEDS_TO	  6399999999ull
+void tuning_profile(struct sim *s, uint64_t seed);
+void tuning_fault(struct sim *s, const struct sim_fault *f);
+bool tuning_take(struct sim *s, int node); /* whether the worker's timings have changed */
+int64_t tuning_follow(struct sim *s, int node, const struct short_lease_facts *f, int64_t now_ms);
+enum dcs_outcome tuning_key_write(struct sim *s, struct sim_op *op);
+/* The longest DCS lease that a member may hold under these settings. */
+static inline int64_t sim_longest_lease_ms(const struct settings *set)
+{
+	return set->fast_failover_auto && set->ttl_ms < PATIENT_TTL_MS ? PATIENT_TTL_MS
+								       : set->ttl_ms;
+}
 void heartbeat_start(struct sim *s, int node);
 void heartbeat_event(struct sim *s, const struct sim_event *ev);
 

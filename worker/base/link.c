@@ -135,7 +135,7 @@ int64_t link_ttl_ms(const struct worker_base *g)
 	/* A report may be on its way. */
 	if (g->link.reported_ttl_ms > 0 && g->link.reported_ttl_ms < ms)
 		ms = g->link.reported_ttl_ms;
-	return ms < g->set.ttl_ms ? ms : g->set.ttl_ms;
+	return ms < settings_dcs_lease_ms(&g->set) ? ms : settings_dcs_lease_ms(&g->set);
 }
 
 static int64_t lease_ttl_ms(void *arg)

@@ -261,6 +261,8 @@ static void apply(struct config *cf)
 		log_error("%s: keeping the current timing settings", err.text);
 	cf->g->set.from_dcs = cf->dynamic_from_store;
 	cf->g->set.pause |= cf->adoption.pending;
+	if (cf->store->c != NULL)
+		(void)settings_take_tuning(&cf->g->set, &cf->store->c->tuning);
 	suspend_deletions(cf);
 	json_t *pg = dynamic_postgresql(cf->dynamic, cf->local.tree);
 	if (pg == NULL) {
@@ -629,7 +631,8 @@ void config_send_api(struct config *cf)
 	json_object_set_new(o, "version", json_string(PGREGENT_VERSION));
 	json_object_set_new(o, "patroni_version", json_string("4.1.4"));
 	json_object_set_new(o, "ttl", json_integer(cf->g->set.ttl_ms / 1000));
-	json_object_set_new(o, "loop_wait", json_integer(cf->g->set.loop_wait_ms / 1000));
+	json_object_set_new(
+		o, "loop_wait", json_integer(settings_configured_loop_wait_ms(&cf->g->set) / 1000));
 	json_object_set_new(o, "managed",
 		json_boolean(json_is_true(json_path(cf->local.tree, "raft.managed"))));
 	json_object_set(o, "managed_dir", json_path(cf->local.tree, "raft.data_dir"));

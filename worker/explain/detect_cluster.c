@@ -188,7 +188,7 @@ static void detect_lock(struct explain *ex)
 /* A key from before a reboot is not renewed, so a key that outlives one ttl has another holder. */
 static void detect_namesake(struct explain *ex)
 {
-	int64_t now_ms = clock_boot_ms(), ttl_ms = ex->g->set.ttl_ms;
+	int64_t now_ms = clock_boot_ms(), ttl_ms = settings_dcs_lease_ms(&ex->g->set);
 	if (!ex->store->namesake) {
 		ex->namesake_since_ms = 0;
 		return;

@@ -1,30 +1,31 @@
 /* See fast_failover.h. Worker process. */
 #include "worker/fast_failover/fast_failover.h"
 
-#include <stdio.h>
 #include <stdlib.h>
 
 #include "common/core/clock.h"
 #include "common/core/ipc/heartbeat_contract.h"
 #include "common/core/log.h"
 #include "common/core/str.h"
-#include "common/ext/b64.h"
+#include "common/dcs/tuning_key.h"
+#include "common/ext/json.h"
 #include "worker/ha/lease/keeper_state.h"
 #include "worker/store/keeper.h"
 
 #define DELETE_TIMEOUT_MS 1000
 
-static bool is_set(const struct fast_failover *ff)
+bool fast_failover_is_set(const struct fast_failover *ff)
 {
-	return ff->g->set.fast_failover_ms != 0 || ff->g->set.fast_failover_observes;
+	const struct settings *set = &ff->g->set;
+	return set->fast_failover_ms != 0 || set->fast_failover_observes || set->fast_failover_auto;
 }
 
-static bool supervisor_knows_it(const struct fast_failover *ff)
+bool fast_failover_is_known(const struct fast_failover *ff)
 {
 	return (ff->g->welcome.poolers & WELCOME_HEARTBEAT_KNOWN) != 0;
 }
 
-static struct short_lease_facts facts_of(const struct fast_failover *ff)
+struct short_lease_facts fast_failover_facts(const struct fast_failover *ff)
 {
 	return (struct short_lease_facts){ .name = ff->g->welcome.name,
 		.set = &ff->g->set,
@@ -58,19 +59,6 @@ static void tell_supervisor(struct fast_failover *ff)
 		lease->epoch != 0 ? on_supervisor_answer : NULL, ff);
 }
 
-static json_t *voter_names(const struct fast_failover *ff)
-{
-	const struct cluster *c = ff->store->c;
-	json_t *names = json_array();
-	for (const struct member *m = c->members; m < c->members + c->member_count; m++) {
-		for (unsigned i = 0; m->has_heartbeat && i < SHORT_LEASE_VOTERS; i++) {
-			if (ff->arming.lease.voters[i] == heartbeat_id(m->heartbeat_key))
-				json_array_append_new(names, json_string(m->name));
-		}
-	}
-	return names;
-}
-
 static void log_change(
 	struct fast_failover *ff, enum arming_phase before, const struct arming_plan *plan)
 {
@@ -98,6 +86,8 @@ static int64_t follow_arming(
 			ff, MSG_HEARTBEAT_LEASE, &ff->arming.lease, sizeof(ff->arming.lease));
 	if (plan.rewrites_key)
 		keeper_event(ff->store, &(struct keeper_event){ .kind = KEEPER_REWRITE });
+	if (plan.expired_lease_ms != 0)
+		tuner_take_expiry(&ff->tuner, plan.expired_lease_ms, plan.stall_ms);
 	log_change(ff, before, &plan);
 	return plan.wake_ms;
 }
@@ -160,6 +150,35 @@ static int64_t follow_revocation(
 	return wake_ms;
 }
 
+/* ---- auto ---- */
+
+/* Another member may have written the key first. The tuner then sees a new version, and tries
+ * again. */
+static void on_tuning_written(const struct dcs_event *e, void *arg)
+{
+	if (e->outcome == DCS_DENIED || e->outcome == DCS_OK)
+		store_complain(arg, e);
+}
+
+static int64_t follow_tuner(
+	struct fast_failover *ff, const struct short_lease_facts *f, int64_t now_ms)
+{
+	struct tuner_plan plan;
+	if (!ff->store->fresh)
+		return INT64_MAX;
+	tuner_step(&ff->tuner, f, &ff->arming, now_ms, clock_wall_us() / 1000000, &plan);
+	if (!plan.writes)
+		return plan.wake_ms;
+	json_auto_t *value = lease_tuning_encode(&plan.key);
+	AUTO_FREE char *text = value != NULL ? json_compact(value) : NULL;
+	struct dcs_op op = { .kind = DCS_SET_TUNING,
+		.value = text,
+		.when = plan.key.version != 0 ? dcs_at(plan.key.version) : DCS_ABSENT };
+	if (text != NULL)
+		dcs_submit(ff->store->dcs, &op, on_tuning_written, ff->store);
+	return plan.wake_ms;
+}
+
 /* ---- each turn ---- */
 
 /* The loop calls fast_failover_follow after each of its turns. */
@@ -171,8 +190,8 @@ static void on_timer(struct loop *l, void *arg)
 
 void fast_failover_follow(struct fast_failover *ff, bool primary_serves, bool agent_upgrades)
 {
-	if (!supervisor_knows_it(ff) || ff->store->dcs == NULL ||
-		(!is_set(ff) && ff->link.stopped && ff->arming.phase == ARMING_OFF)) {
+	if (!fast_failover_is_known(ff) || ff->store->dcs == NULL ||
+		(!fast_failover_is_set(ff) && ff->link.stopped && ff->arming.phase == ARMING_OFF)) {
 		ff->revocation = (struct revocation){ .version = 0 };
 		return;
 	}
@@ -181,76 +200,17 @@ void fast_failover_follow(struct fast_failover *ff, bool primary_serves, bool ag
 	/* After a long turn, reports that are waiting must not count as silence. */
 	int64_t now_ms = clock_boot_ms();
 	heartbeat_link_read(ff);
-	struct short_lease_facts f = facts_of(ff);
+	struct short_lease_facts f = fast_failover_facts(ff);
 	/* A voter grants only growing epochs, so it must forget those of a DCS that was restored.
 	 */
 	if (ff->store->watch_current && ff->link.report.past_epoch > f.c->revision)
 		heartbeat_link_replace(ff, "the DCS has returned to an earlier revision");
 	int64_t wake_ms = min64(follow_arming(ff, &f, now_ms), follow_revocation(ff, &f, now_ms));
-	if (is_set(ff) || ff->arming.phase == ARMING_OFF)
-		wake_ms = min64(wake_ms, heartbeat_link_follow(ff, is_set(ff), now_ms));
+	wake_ms = min64(wake_ms, follow_tuner(ff, &f, now_ms));
+	if (fast_failover_is_set(ff) || ff->arming.phase == ARMING_OFF)
+		wake_ms =
+			min64(wake_ms, heartbeat_link_follow(ff, fast_failover_is_set(ff), now_ms));
 	wake_ms = min64(wake_ms, heartbeat_roster_follow(ff, arming_pace_ms(&f, now_ms), now_ms));
 	if (wake_ms != INT64_MAX)
 		loop_timer_set(&ff->g->loop, &ff->timer, wake_ms, on_timer, ff);
-}
-
-/* ---- for people and other members ---- */
-
-static bool leads(const struct fast_failover *ff)
-{
-	return keeper_lock(&ff->store->keeper, clock_boot_ms()) == LOCK_HELD;
-}
-
-bool fast_failover_is_suspended(const struct fast_failover *ff, char *out_why, size_t size)
-{
-	const char *member = "";
-	if (ff->g->set.fast_failover_ms == 0 || ff->arming.phase == ARMING_ARMED || !leads(ff))
-		return false;
-	struct short_lease_facts f = facts_of(ff);
-	const char *why = supervisor_knows_it(ff)
-				  ? arming_obstacle(&f, &member)
-				  : "the leader's supervisor is of an earlier release";
-	if (why == NULL && clock_boot_ms() < ff->arming.rest_until_ms)
-		why = "the short lease was recently not renewed in time";
-	else if (why == NULL && !ff->primary_serves)
-		why = "the leader's PostgreSQL is not running as a primary";
-	else if (why == NULL)
-		why = "no other member answers steadily on the UDP port that has the number of its "
-		      "REST API's port";
-	snprintf(out_why, size, "%s%s%s", member, member[0] != '\0' ? " " : "", why);
-	return true;
-}
-
-void fast_failover_describe_in_key(const struct fast_failover *ff, json_t *member)
-{
-	if (ff->link.report.id == 0)
-		return;
-	AUTO_FREE char *key = b64_encode(ff->link.report.key, sizeof(ff->link.report.key));
-	json_object_set_new(member, "heartbeat", json_string(key));
-}
-
-/* A voter that has never granted the lease would not vote. */
-static bool is_active(const struct fast_failover *ff)
-{
-	const struct heartbeat_report *r = &ff->link.report;
-	bool active = ff->arming.phase == ARMING_ARMED && r->epoch == ff->arming.lease.epoch;
-	for (unsigned i = 0; i < SHORT_LEASE_VOTERS; i++)
-		active &= ff->arming.lease.voters[i] == 0 || r->granted_ms[i] != 0;
-	return active;
-}
-
-json_t *fast_failover_describe(const struct fast_failover *ff)
-{
-	const struct heartbeat_report *r = &ff->link.report;
-	if (!is_set(ff))
-		return json_null();
-	json_t *expiries = json_array();
-	for (unsigned i = 0; i < OBSERVED_LEASES; i++)
-		json_array_append_new(expiries,
-			json_pack("{s:I,s:I}", "lease_ms", (json_int_t)observed_leases_ms[i],
-				"count", (json_int_t)r->expiries[i]));
-	return json_pack("{s:o?,s:b,s:o,s:I,s:o}", "lease_ms",
-		ff->g->set.fast_failover_ms != 0 ? json_integer(ff->g->set.fast_failover_ms) : NULL,
-		"active", is_active(ff), "voters", voter_names(ff), "observed_ms",
-		(json_int_t)r->observed_ms, "expiries", expiries);
 }

@@ -1,9 +1,11 @@
-/* The I/O of fast_failover: it runs the rules of worker/ha/lease/arming.h and revocation.h, and
- * configures pgregent-heartbeat. Others read this struct and change nothing in it. Worker process.
+/* The I/O of fast_failover: it runs the rules of worker/ha/lease/arming.h, revocation.h and
+ * tuner.h, and configures pgregent-heartbeat. Others read this struct and change nothing in it.
+ * Worker process.
  */
 #pragma once
 #include "worker/base/supervisor_client.h"
 #include "worker/ha/lease/revocation.h"
+#include "worker/ha/lease/tuner.h"
 #include "worker/store/store.h"
 
 /* process.c: the connection to pgregent-heartbeat. */
@@ -42,6 +44,7 @@ struct fast_failover {
 	int64_t roster_at_ms;
 	struct arming arming;
 	struct revocation revocation;
+	struct tuner tuner;
 	int64_t revoked_epoch; /* the last that on_revoked has got */
 	bool agent_upgrades, primary_serves;
 	uint64_t order_id; /* the supervisor's answer to it is awaited; 0 = none */
@@ -50,6 +53,11 @@ struct fast_failover {
 
 /* After each turn of the loop. The flags are those of struct short_lease_facts. */
 void fast_failover_follow(struct fast_failover *ff, bool primary_serves, bool agent_upgrades);
+bool fast_failover_is_set(const struct fast_failover *ff);
+bool fast_failover_is_known(const struct fast_failover *ff); /* to the supervisor's release */
+struct short_lease_facts fast_failover_facts(const struct fast_failover *ff);
+
+/* describe.c */
 /* Whether this member leads without the short lease that the settings ask for, and why. */
 bool fast_failover_is_suspended(const struct fast_failover *ff, char *out_why, size_t size);
 void fast_failover_describe_in_key(const struct fast_failover *ff, json_t *member);

@@ -40,19 +40,21 @@ void heartbeat_link_replace(struct fast_failover *ff, const char *why)
 
 void heartbeat_link_read(struct fast_failover *ff)
 {
-	struct heartbeat_report report;
 	for (unsigned i = 0; i < REPORTS_A_TURN && ff->link.connected; i++) {
+		struct heartbeat_report report = { .id = 0 };
 		struct ipc_msg m;
 		enum err_code rc = ipc_recv(
 			ff->link.fd, ROLE_HEARTBEAT, ROLE_WORKER, &ff->g->link.rx, &m, NULL);
 		if (rc == ERR_AGAIN)
 			return;
-		if (rc != ERR_OK || m.tail_len != sizeof(report)) {
+		bool is_whole = rc == ERR_OK && m.type == MSG_HEARTBEAT_WHOLE_REPORT;
+		size_t size = is_whole ? sizeof(report) : HEARTBEAT_REPORT_FIRST_BYTES;
+		if (rc != ERR_OK || m.tail_len != size) {
 			heartbeat_link_replace(
 				ff, rc == ERR_OK ? "it is of another release" : "it has exited");
 			return;
 		}
-		memcpy(&report, m.tail, sizeof(report));
+		memcpy(&report, m.tail, size);
 		take_report(ff, &report);
 	}
 }
@@ -76,6 +78,7 @@ void heartbeat_link_take(struct fast_failover *ff, int fd)
 	ff->roster_serial = 0;
 	if (loop_fd_set(&ff->g->loop, fd, POLLIN, on_reports, ff, &err) != ERR_OK)
 		heartbeat_link_replace(ff, err.text);
+	heartbeat_link_send(ff, MSG_HEARTBEAT_WANT_WHOLE, NULL, 0);
 	/* The process may still ask for a lease that ended while there was no connection. */
 	if (ff->arming.phase == ARMING_OFF)
 		heartbeat_link_send(

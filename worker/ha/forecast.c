@@ -95,7 +95,7 @@ static bool let_time_pass(struct forecast_work *w, int64_t began_ms)
 {
 	const struct settings *set = &w->set;
 	int64_t at_ms = w->plan.next_run_ms;
-	int64_t limit_ms = began_ms + 2 * set->ttl_ms + set->last_leader_timeout_ms +
+	int64_t limit_ms = began_ms + 2 * settings_dcs_lease_ms(set) + set->last_leader_timeout_ms +
 			   set->primary_race_backoff_ms + SHORT_WAITS_MS;
 	for (unsigned i = 0; i < w->plan.count; i++) {
 		if (w->plan.actions[i].kind == HA_TASK_START)

@@ -28,9 +28,9 @@ struct survey {
 /* It is over before the next leader is promoted, and before any keepalive gives up. */
 int64_t silent_peers_limit_ms(const struct settings *set)
 {
-	int64_t limit_ms = set->ttl_ms * 2 / 3;
-	if (set->fast_failover_ms != 0 && set->fast_failover_ms < limit_ms)
-		limit_ms = set->fast_failover_ms;
+	int64_t limit_ms = settings_dcs_lease_ms(set) * 2 / 3;
+	if (settings_silence_ms(set) != 0 && settings_silence_ms(set) < limit_ms)
+		limit_ms = settings_silence_ms(set);
 	return limit_ms < SILENCE_MAX_MS ? limit_ms : SILENCE_MAX_MS;
 }
 

@@ -343,7 +343,7 @@ void publish_scalars(struct publish *pb)
 	set(pb, WRK_BOOTSTRAPPING,
 		pb->g->mem->bootstrap.running && !pb->g->mem->bootstrap.publish_tried);
 	set(pb, WRK_PAUSED, pb->g->set.pause);
-	set(pb, WRK_TTL_MS, pb->g->set.ttl_ms);
+	set(pb, WRK_TTL_MS, settings_dcs_lease_ms(&pb->g->set));
 	set(pb, WRK_LOOP_WAIT_MS, pb->g->set.loop_wait_ms);
 	set(pb, WRK_NEXT_CYCLE_MS, pb->g->wake.next_run_ms);
 	set(pb, WRK_DCS_LAST_SEEN_S, store_seen_s(pb->store));

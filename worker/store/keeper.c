@@ -71,7 +71,7 @@ static void count_renewal(struct store *st, int64_t since_ms)
 	for (unsigned i = 0; i < ARRAY_LEN(limits_ms) && took_ms > limits_ms[i]; i++)
 		at++;
 	shm_scalar_set(page, at, shm_scalar_get(page, at) + 1);
-	if (took_ms > st->g->set.ttl_ms / 6)
+	if (took_ms > settings_dcs_lease_ms(&st->g->set) / 6)
 		shm_scalar_set(
 			page, WRK_RENEWALS_LATE, shm_scalar_get(page, WRK_RENEWALS_LATE) + 1);
 	shm_scalar_set(page, WRK_RENEWALS_MS, shm_scalar_get(page, WRK_RENEWALS_MS) + took_ms);
@@ -240,7 +240,7 @@ void keeper_event(struct store *st, const struct keeper_event *ev)
 void keeper_config(struct store *st, bool unproven)
 {
 	struct keeper_event ev = { .kind = KEEPER_CONFIG,
-		.ttl_ms = st->g->set.ttl_ms,
+		.ttl_ms = settings_dcs_lease_ms(&st->g->set),
 		.loop_wait_ms = st->g->set.loop_wait_ms,
 		.retry_timeout_ms = st->g->set.retry_timeout_ms,
 		.paused = st->g->set.pause,

@@ -64,12 +64,13 @@ static void on_written(const struct dcs_event *e, void *arg)
 /* The time makes each value different: Kubernetes ignores a write that changes nothing. */
 static char *encode_key(const struct vip_key *key)
 {
-	json_auto_t *value = json_pack("{s:s,s:s,s:I,s:I,s:b,s:b,s:I,s:o*,s:o*}", "member",
+	json_auto_t *value = json_pack("{s:s,s:s,s:I,s:I,s:b,s:b,s:I,s:o*,s:o*,s:o*}", "member",
 		key->member, "address", key->address, "id", (json_int_t)key->holder_id, "lease_ms",
 		(json_int_t)key->lease_ms, "served", key->served, "released", key->released,
 		"written", (json_int_t)(clock_wall_us() / 1000), "epoch",
-		key->epoch != 0 ? json_integer(key->epoch) : NULL, "short_ms",
-		key->short_ms != 0 ? json_integer(key->short_ms) : NULL);
+		key->epoch != 0 ? json_integer(key->epoch) : NULL, "watcher",
+		key->watcher != 0 ? json_integer(key->watcher) : NULL, "watched_ms",
+		key->watched_ms != 0 ? json_integer(key->watched_ms) : NULL);
 	return value != NULL ? json_compact(value) : NULL;
 }
 

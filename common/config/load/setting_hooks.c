@@ -122,11 +122,14 @@ READ(fast_failover)
 			" is treated as off; allowed are " FAST_FAILOVER_VALUES);
 	s->fast_failover_ms = setting.lease_ms;
 	s->fast_failover_observes = setting.observes;
+	s->fast_failover_auto = setting.is_auto;
 }
 
 SHOW(fast_failover)
 {
 	const struct settings *s = in;
+	if (s->fast_failover_auto)
+		return json_string("auto");
 	if (s->fast_failover_ms != 0)
 		return json_sprintf("%lldms", (long long)s->fast_failover_ms);
 	return s->fast_failover_observes ? json_string("observe") : json_false();

@@ -11,8 +11,9 @@ bool fast_failover_parse(const char *text, struct fast_failover_setting *out)
 {
 	int64_t ms;
 	bool on;
-	*out = (struct fast_failover_setting){ .observes = str_eq_nocase(text, "observe") };
-	if (text == NULL || out->observes || (value_parse_bool(text, &on) && !on))
+	*out = (struct fast_failover_setting){ .observes = str_eq_nocase(text, "observe"),
+		.is_auto = str_eq_nocase(text, "auto") };
+	if (text == NULL || out->observes || out->is_auto || (value_parse_bool(text, &on) && !on))
 		return true;
 	if (!duration_parse(text, &ms) || ms < LIMIT_SHORT_LEASE_MIN_MS ||
 		ms > LIMIT_SHORT_LEASE_MAX_MS)

@@ -1,15 +1,15 @@
-/* The dynamic setting fast_failover: off, observe, or the length of the short lease. Pure. */
+/* The dynamic setting fast_failover: off, auto, observe, or the length of the short lease. Pure. */
 #pragma once
 #include <jansson.h>
 #include <stdbool.h>
 #include <stdint.h>
 
 #define FAST_FAILOVER_SETTING "fast_failover"
-#define FAST_FAILOVER_VALUES  "off, observe, or a duration from 1s to 10s, such as 1500ms"
+#define FAST_FAILOVER_VALUES  "off, auto, observe, or a duration from 1s to 10s, such as 1500ms"
 
 struct fast_failover_setting {
-	int64_t lease_ms; /* 0 = off, or only observing */
-	bool observes;
+	int64_t lease_ms; /* 0 = off, auto, or only observing */
+	bool observes, is_auto;
 };
 
 /* False: the value is not allowed, and *out says off. A missing value is off. */

@@ -472,7 +472,10 @@ struct msg_empty {
 	/* The tail of each of these three is a struct of common/model/short_lease.h. */           \
 	X(HEARTBEAT_ROSTER, RM(ROLE_WORKER), RM(ROLE_HEARTBEAT), MSG_NO_PAYLOAD, 1)                \
 	X(HEARTBEAT_LEASE, RM(ROLE_WORKER), RM(ROLE_HEARTBEAT), MSG_NO_PAYLOAD, 1)                 \
-	X(HEARTBEAT_REPORT, RM(ROLE_HEARTBEAT), RM(ROLE_WORKER), MSG_NO_PAYLOAD, 1)
+	X(HEARTBEAT_REPORT, RM(ROLE_HEARTBEAT), RM(ROLE_WORKER), MSG_NO_PAYLOAD, 1)                \
+	/* After the first of these, the second replaces HEARTBEAT_REPORT on this connection. */   \
+	X(HEARTBEAT_WANT_WHOLE, RM(ROLE_WORKER), RM(ROLE_HEARTBEAT), MSG_NO_PAYLOAD, 0)            \
+	X(HEARTBEAT_WHOLE_REPORT, RM(ROLE_HEARTBEAT), RM(ROLE_WORKER), MSG_NO_PAYLOAD, 1)
 
 enum msg_type {
 	MSG_NONE = 0,

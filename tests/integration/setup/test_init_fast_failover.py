@@ -3,8 +3,8 @@ import pytest
 
 from basics.util import wait_until
 from features.one_address import VIP, AddressLog, Application, install_authorities, printed_string, wait_holder
-from features.short_lease import is_etcd_leader, wait_short_lease
-from namespaces.machines import create_application, etcdctl, leader_key, machines_on_bridge, wait_cluster, wait_voters
+from features.short_lease import granted_ttl, is_etcd_leader, wait_short_lease
+from namespaces.machines import create_application, leader_key, machines_on_bridge, wait_cluster, wait_voters
 from namespaces.own_network import ip
 
 pytestmark = pytest.mark.root
@@ -20,16 +20,13 @@ def machines(work):
 
 def lengthen_dcs_lease(leader):
     """The leader writes its key again for the new ttl, which also ends the short lease for a moment."""
-    def granted():
-        lease = etcdctl(leader, "get", "/service/main/leader")["kvs"][0]["lease"]
-        return etcdctl(leader, "lease", "timetolive", f"{lease:x}")["granted-ttl"]
     leader.ok("pgregentctl", "edit-config", "--force", "--set", "ttl=120")
-    wait_until(lambda: granted() > 60, 30, "the leader key has the new ttl", every=0.5)
+    wait_until(lambda: granted_ttl(leader) > 60, 30, "the leader key has the new ttl", every=0.5)
 
 
 def test_the_virtual_ip_and_the_pooler_follow_the_short_lease(machines):
     first, log = machines[0], AddressLog()
-    assert "allowed are off, observe, or a duration" in first.run("pgregent", "init", "--fast-failover", "20s").stderr
+    assert "allowed are off, auto, observe, or a duration" in first.run("pgregent", "init", "--fast-failover", "20s").stderr
     for m in machines:
         log.watch(m)
     token = first.init_cluster("--vip", VIP, "--pooler", "--fast-failover", "2900ms")

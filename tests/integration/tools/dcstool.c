@@ -30,7 +30,7 @@ struct sent {
 static const char *const ops[] = { "read", "acquire", "renew", "adopt", "release", "touch",
 	"init_race", "init_set", "init_cancel", "config", "status", "failsafe", "history",
 	"failover", "sync", "delete_sync", "pg_upgrade", "restore", "operation", "repository",
-	"vip", "revoke", "delete_cluster" };
+	"vip", "fast_failover", "revoke", "delete_cluster" };
 _Static_assert(sizeof(ops) / sizeof(ops[0]) == DCS_OP_COUNT, "each operation has a name");
 static const char *const outcomes[] = { "ok", "conflict", "denied", "unknown" };
 

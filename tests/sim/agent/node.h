@@ -9,6 +9,7 @@
 #include "tests/sim/world/traits.h"
 #include "worker/ha/switchover/demotion.h"
 #include "worker/ha/lease/revocation.h"
+#include "worker/ha/lease/tuner.h"
 #include "worker/ha/lease/vip_lease.h"
 #include "worker/programs/heartbeat/exchange.h"
 
@@ -162,6 +163,9 @@ struct sim_heartbeat {
 struct sim_short_lease {
 	struct arming arming;
 	struct revocation revocation;
+	struct tuner tuner;
+	struct settings tuned; /* with auto: those of tuned_version, with the timings in effect */
+	uint64_t tuned_version;
 	struct heartbeat_report report;
 	int64_t heard_ms, start_at_ms, wake_ms; /* local */
 	uint64_t roster_hash;

@@ -2,6 +2,7 @@
  * exchange, arming and revocation. */
 #include <string.h>
 
+#include "common/core/minmax.h"
 #include "tests/sim/sim.h"
 
 #define SILENT_MS 5000 /* as in worker/fast_failover/process.c */
@@ -9,7 +10,7 @@
 
 static bool is_set(const struct settings *set)
 {
-	return set->fast_failover_ms != 0;
+	return set->fast_failover_ms != 0 || set->fast_failover_auto;
 }
 
 /* The ID of a process names its node. */
@@ -157,6 +158,8 @@ static int64_t follow_arming(
 	}
 	if (plan.rewrites_key)
 		worker_keeper(s, node, (struct keeper_event){ .kind = KEEPER_REWRITE });
+	if (plan.expired_lease_ms != 0)
+		tuner_take_expiry(&sl->tuner, plan.expired_lease_ms, plan.stall_ms);
 	return plan.wake_ms;
 }
 
@@ -187,7 +190,7 @@ void short_lease_follow(struct sim *s, int node)
 			s, node, op, (struct sim_request){ .use = REQ_FIRE }, now_ms + 1000, false);
 	}
 	send_roster(s, node, &f, now_ms);
-	wake_ms = delete_ms < wake_ms ? delete_ms : wake_ms;
+	wake_ms = min64(min64(wake_ms, delete_ms), tuning_follow(s, node, &f, now_ms));
 	if (wake_ms == INT64_MAX || (sl->wake_ms > now_ms && sl->wake_ms <= wake_ms))
 		return;
 	sl->wake_ms = wake_ms > now_ms ? wake_ms : now_ms + 1;

@@ -46,6 +46,8 @@ static bool overlap_is_excused(const struct sim *s, int other)
 {
 	const struct sim_node *n = &s->nodes[other];
 	int64_t short_ms = sim_config_now(s)->fast_failover_ms;
+	if (sim_config_now(s)->fast_failover_auto)
+		short_ms = max64(worker_settings(s, other)->fast_failover_ms, tuned_leases_ms[0]);
 	/* A new worker that has read of another holder has no reason to wait. */
 	int holder = sim_index(worker_cluster(n)->vip.member);
 	int64_t grace_ms = START_MS + (holder >= 0 && holder != other ? 0 : short_ms);
@@ -261,7 +263,7 @@ static int64_t bound_ms(const struct sim *s, int primary)
 {
 	int64_t ttl_ms = 8000;
 	for (unsigned i = 1; i <= s->settings_count; i++)
-		ttl_ms = s->settings[i].ttl_ms > ttl_ms ? s->settings[i].ttl_ms : ttl_ms;
+		ttl_ms = max64(ttl_ms, sim_longest_lease_ms(&s->settings[i]));
 	int64_t give_way_ms = sim_config_now(s)->primary_outage_timeout_ms / 2
 			      << s->nodes[primary].w.memory.leader.gave_way_count;
 	return ttl_ms + NOTICE_MS + (s->cfg.vip == SIM_VIP_LEADER ? give_way_ms + CHANGE_MS : 0);

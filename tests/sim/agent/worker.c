@@ -6,7 +6,11 @@
 
 const struct settings *worker_settings(const struct sim *s, int node)
 {
-	return sim_settings(s, (int64_t)s->nodes[node].w.settings_version);
+	const struct sim_worker *w = &s->nodes[node].w;
+	if (w->short_lease.tuned_version != 0 &&
+		w->short_lease.tuned_version == w->settings_version)
+		return &w->short_lease.tuned;
+	return sim_settings(s, (int64_t)w->settings_version);
 }
 
 void worker_to_sup(struct sim *s, int node, struct sim_message m)
@@ -122,10 +126,11 @@ void worker_keeper(struct sim *s, int node, struct keeper_event ev)
 
 static void keeper_config(struct sim *s, int node)
 {
+	(void)tuning_take(s, node);
 	const struct settings *set = worker_settings(s, node);
 	worker_keeper(s, node,
 		(struct keeper_event){ .kind = KEEPER_CONFIG,
-			.ttl_ms = set->ttl_ms,
+			.ttl_ms = settings_dcs_lease_ms(set),
 			.loop_wait_ms = set->loop_wait_ms,
 			.retry_timeout_ms = set->retry_timeout_ms,
 			.paused = set->pause,
@@ -154,6 +159,9 @@ void worker_snapshot(struct sim *s, int node, struct sim_snapshot *snap)
 			s->nodes[node].last_paused_ms = s->now_ms;
 		w->settings_version = (uint64_t)snap->c.config_version;
 		s->nodes[node].config_behind_ms = s->now_ms;
+		keeper_config(s, node);
+		leader = true;
+	} else if (tuning_take(s, node)) {
 		keeper_config(s, node);
 		leader = true;
 	}

@@ -143,8 +143,8 @@ static int64_t longest_ttl_ms(const struct sim *s)
 {
 	int64_t ttl = 0;
 	for (unsigned v = 1; v <= s->settings_count; v++)
-		if (s->settings[v].ttl_ms > ttl)
-			ttl = s->settings[v].ttl_ms;
+		if (sim_longest_lease_ms(&s->settings[v]) > ttl)
+			ttl = sim_longest_lease_ms(&s->settings[v]);
 	return ttl;
 }
 

@@ -235,6 +235,11 @@ static uint64_t short_lease_seed(uint64_t seed)
 	return SHORT_LEASE_SEEDS_FROM + seed % (SHORT_LEASE_SEEDS_TO - SHORT_LEASE_SEEDS_FROM + 1);
 }
 
+static uint64_t tuning_seed(uint64_t seed)
+{
+	return TUNING_SEEDS_FROM + seed % (TUNING_SEEDS_TO - TUNING_SEEDS_FROM + 1);
+}
+
 static uint64_t vip_seed(uint64_t seed)
 {
 	return VIP_SEEDS_FROM + seed % (VIP_SEEDS_TO - VIP_SEEDS_FROM + 1);
@@ -264,6 +269,8 @@ static int run_short(struct run *r, uint64_t seeds, uint64_t from)
 		history(r, forecast_seed(seed + i), NULL);
 	for (uint64_t i = 0; i < seeds / SHORT_LEASE_SHARE && r->failed < 50; i++)
 		history(r, short_lease_seed(seed + i), NULL);
+	for (uint64_t i = 0; i < seeds / SHORT_LEASE_SHARE && r->failed < 50; i++)
+		history(r, tuning_seed(seed + i), NULL);
 	for (uint64_t i = 0; i < seeds / VIP_SHARE && r->failed < 50; i++)
 		history(r, vip_seed(seed + i), NULL);
 	for (uint64_t i = 0; i < seeds / HALT_SHARE && r->failed < 50; i++)

@@ -167,6 +167,7 @@ void sim_build(struct sim *s, uint64_t seed, const struct sim_fault_mask *drop)
 	forecast_profile(s, seed);
 	short_lease_profile(s, seed);
 	vip_profile(s, seed);
+	tuning_profile(s, seed);
 	halt_profile(s, seed);
 	traits_draw(s, seed);
 	s->cfg.short_copies = seed >= SHORT_COPIES_FROM && seed % 4 == 0;
@@ -234,7 +235,7 @@ static void client(struct sim *s)
 int64_t sim_liveness_bound_ms(const struct sim *s)
 {
 	const struct settings *set = sim_config_now(s);
-	return set->ttl_ms + 2 * set->loop_wait_ms + 2 * set->retry_timeout_ms +
+	return sim_longest_lease_ms(set) + 2 * set->loop_wait_ms + 2 * set->retry_timeout_ms +
 	       set->primary_race_backoff_ms + set->last_leader_timeout_ms + 20000;
 }
 

@@ -86,6 +86,8 @@ static bool read_expect(struct sim_scenario *sc, char **rest)
 		sc->vip_outage_max_ms = ms(value);
 	else if (strcmp(what, "vip_moves") == 0 && value)
 		sc->vip_moves = (int)strtol(value, NULL, 10);
+	else if (strcmp(what, "lease") == 0 && value)
+		sc->lease_ms = ms(value);
 	else if (strcmp(what, "phase") == 0 && value)
 		snprintf(sc->phase, sizeof(sc->phase), "%s", value);
 	else if (strcmp(what, "kept") == 0)
@@ -122,13 +124,14 @@ static bool read_setting(struct sim_scenario *sc, const char *key, const char *v
 		const char *key;
 		bool *flag;
 	} flags[] = { { "strict", &set->sync_strict }, { "failsafe", &set->failsafe_mode },
-		{ "managed", &set->managed }, { "check_timeline", &set->check_timeline },
-		{ "empty", &sc->empty }, { "bootstrap", &set->have_bootstrap },
-		{ "custom", &set->custom_bootstrap }, { "no_leader", &set->no_leader_methods },
-		{ "standby", &set->standby_cluster }, { "forecasts", &sc->forecasts },
-		{ "remote", &sc->remote }, { "unkind", &sc->unkind },
-		{ "archiving", &sc->archiving }, { "short_copies", &sc->short_copies },
-		{ "logical_slots", &sc->logical_slots }, { "use_pg_rewind", &set->use_pg_rewind },
+		{ "auto", &set->fast_failover_auto }, { "managed", &set->managed },
+		{ "check_timeline", &set->check_timeline }, { "empty", &sc->empty },
+		{ "bootstrap", &set->have_bootstrap }, { "custom", &set->custom_bootstrap },
+		{ "no_leader", &set->no_leader_methods }, { "standby", &set->standby_cluster },
+		{ "forecasts", &sc->forecasts }, { "remote", &sc->remote },
+		{ "unkind", &sc->unkind }, { "archiving", &sc->archiving },
+		{ "short_copies", &sc->short_copies }, { "logical_slots", &sc->logical_slots },
+		{ "use_pg_rewind", &set->use_pg_rewind },
 		{ "remove_on_diverged", &set->remove_on_diverged } };
 	for (unsigned i = 0; i < sizeof(times) / sizeof(times[0]); i++)
 		if (strcmp(key, times[i].key) == 0) {
@@ -181,6 +184,7 @@ static void defaults(struct sim_scenario *sc, const char *path)
 	sc->heal_ms = 420000;
 	sc->end_ms = 600000;
 	sc->promotions_min = sc->promotions_max = sc->vip_moves = -1;
+	sc->lease_ms = -1;
 	sc->set = (struct settings){ .ttl_ms = 30000,
 		.loop_wait_ms = 10000,
 		.retry_timeout_ms = 10000,
@@ -305,6 +309,10 @@ static void judge_vip(struct sim *s, const struct sim_scenario *sc)
 void scenario_judge(struct sim *s, const struct sim_scenario *sc)
 {
 	judge_vip(s, sc);
+	int64_t lease_ms = lease_level_ms(lease_tuning_level(&s->dcs.now.c.tuning));
+	if (sc->lease_ms >= 0 && lease_ms != sc->lease_ms)
+		violation(s, "EXPECT", "a short lease of %" PRId64 " ms, %" PRId64 " expected",
+			lease_ms, sc->lease_ms);
 	int promotions = (int)s->promotions;
 	if (sc->promotions_max >= 0 && promotions > sc->promotions_max)
 		violation(s, "EXPECT", "%d promotions, at most %d expected", promotions,

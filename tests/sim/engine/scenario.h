@@ -10,6 +10,7 @@
  *   short_copies 0|1 (what was rewound needs WAL of its leader)
  *   forecasts 0|1 (the members publish them, and they are compared with the outcome)
  *   logical_slots 0|1    patroni NODE (it runs Patroni's rules; asynchronous clusters only)
+ *   auto 0|1 (fast_failover: auto)    expect lease S (what it has chosen at the end; 0 = off)
  *   fast_failover S    vip leader|pooler    managed 0|1 (a cluster of pgregent init)
  *   fault KIND at S [for S] [on NODE|leader|holder] [arg N]
  *   last_leader_timeout S (one ttl unless given)    outage_timeout S    unkind 0|1
@@ -57,6 +58,7 @@ struct sim_scenario {
 	unsigned vip;		   /* as in struct sim_config */
 	int vip_moves;		   /* -1 = not judged */
 	int64_t vip_outage_max_ms; /* 0 = not judged */
+	int64_t lease_ms;	   /* -1 = not judged */
 	bool kept, stopped, complete;
 	char phase[16];	     /* "" = not judged */
 	bool no_hand;	     /* nobody had to remove /initialize (V10) */

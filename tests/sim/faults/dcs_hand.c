@@ -70,6 +70,7 @@ void dcs_lose_all(struct sim *s, bool sessions)
 	c->status_timeline = c->failsafe_ttl_ms = 0;
 	c->failsafe_version = 0;
 	c->vip = (struct vip_key){ .version = 0 };
+	c->tuning = (struct lease_tuning){ .version = 0 };
 	sim_log(s, -1, "store: every key is lost%s", sessions ? ", every lease, too" : "");
 	s->dcs.revoked_ms = s->now_ms;
 	dcs_set_leader(s, -1, 0);

@@ -274,6 +274,8 @@ static void apply_fault(struct sim *s, struct sim_fault *f, bool begin)
 		halt_fault(s, f, begin);
 	else if (f->kind == FAULT_OP_LEAVE)
 		dcs_put_leaving(s, f->hit, begin);
+	else if (f->kind == FAULT_RETUNE)
+		tuning_fault(s, f);
 	else if (f->kind >= FAULT_KILL_HEARTBEAT)
 		short_lease_fault(s, f, begin);
 	else if (f->kind >= FAULT_LINK_DOWN)
@@ -371,6 +373,7 @@ bool fault_is_instant(enum sim_fault_kind k)
 	case FAULT_KILL_API:
 	case FAULT_KILL_HEARTBEAT:
 	case FAULT_KILL_VIP:
+	case FAULT_RETUNE:
 	case FAULT_FALSE_LSN:
 	case FAULT_BULK_WRITE:
 	case FAULT_SINGLE_USER:

@@ -440,6 +440,7 @@ void dcs_apply(struct sim *s, struct sim_op *op)
 		op->outcome = !may_write(s, op) ? DCS_CONFLICT : ops_key_write(s, op);
 		break;
 	case DCS_SET_VIP: op->outcome = vip_key_write(s, op); break;
+	case DCS_SET_TUNING: op->outcome = tuning_key_write(s, op); break;
 	case DCS_REVOKE: op->outcome = short_lease_revoke(s, op); break;
 	default: op->outcome = on_plain(s, op); break;
 	}

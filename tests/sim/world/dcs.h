@@ -66,6 +66,7 @@ struct sim_op {
 	struct history_row *history;
 	unsigned history_count;
 	struct vip_key vip;
+	struct lease_tuning tuning;
 	const struct restore *restore;
 	const struct pg_upgrade *upgrade;
 	/* answer */

@@ -58,6 +58,8 @@ static const struct {
 		"sync", "", { DCS_WHEN_AT, 5 }, PLAIN },
 	{ { .kind = DCS_SET_PG_UPGRADE, .value = "{}", .when = { DCS_WHEN_AT, 4 } }, DCS_ACT_PUT,
 		"pg_upgrade", "{}", { DCS_WHEN_AT, 4 }, PLAIN },
+	{ { .kind = DCS_SET_TUNING, .value = "{}", .when = { DCS_WHEN_AT, 4 } }, DCS_ACT_PUT,
+		"fast_failover", "{}", { DCS_WHEN_AT, 4 }, PLAIN },
 	{ { .kind = DCS_SET_REPOSITORY, .value = "{}", .when = { DCS_WHEN_AT, 4 } }, DCS_ACT_PUT,
 		"repository", "{}", { DCS_WHEN_AT, 4 }, PLAIN },
 	{ { .kind = DCS_SET_VIP, .value = "{}", .when = { DCS_WHEN_AT, 4 } }, DCS_ACT_PUT, "vip",

@@ -25,6 +25,8 @@ static struct scene {
 	struct vip_lease l;
 	int64_t now_ms;
 	bool present, link_down, in_use, dcs_down;
+	bool b_answers, b_asks; /* its heartbeat */
+	unsigned writes;
 	/* The first time of each since START_MS, and the number of announcements. */
 	int64_t took_ms, released_ms, added_ms, removed_ms;
 	unsigned announcements;
@@ -32,8 +34,10 @@ static struct scene {
 
 static void begin(const char *leader, bool follows_pooler)
 {
-	scene = (struct scene){ .members = { { .name = "a" },
-					{ .name = "b", .vip_offer = VIP_OFFER_READY } },
+	scene = (struct scene){ .members = { { .name = "a" }, { .name = "b",
+								      .vip_offer = VIP_OFFER_READY,
+								      .has_heartbeat = true,
+								      .heartbeat_key = { 2 } } },
 		.c = { .leader_present = true,
 			.leader_version = 7,
 			.members = scene.members,
@@ -79,6 +83,7 @@ static void carry_out(const struct vip_plan *plan, int64_t from_ms)
 			refused || (scene.link_down && plan->order != VIP_REMOVE), scene.now_ms);
 	if (!plan->writes)
 		return;
+	scene.writes++;
 	bool succeeds = !scene.dcs_down && plan->key.version == scene.c.vip.version;
 	if (succeeds) {
 		note(&scene.took_ms, !plan->key.released, from_ms);
@@ -90,14 +95,28 @@ static void carry_out(const struct vip_plan *plan, int64_t from_ms)
 	vip_take_outcome(&scene.l, succeeds ? scene.c.vip.version : 0, scene.now_ms);
 }
 
-/* Only a response and the plan's own timer cause a step. */
+static void report_heartbeat(void)
+{
+	struct heartbeat_peer *b = &scene.heartbeat.peers[0];
+	b->id = heartbeat_id(scene.members[1].heartbeat_key);
+	if (scene.b_answers && scene.now_ms - b->answered_ms > short_lease_doubt_ms(1500))
+		b->steady_since_ms = scene.now_ms;
+	b->answered_ms = scene.b_answers ? scene.now_ms : b->answered_ms;
+	scene.heartbeat.asked_ms[0] = scene.b_asks ? scene.now_ms : scene.heartbeat.asked_ms[0];
+	scene.heartbeat.made_ms = scene.now_ms;
+}
+
+/* Only a response, the plan's own timer and the report of a heartbeat process cause a step. */
 static void run_for(int64_t ms)
 {
 	int64_t from_ms = scene.now_ms;
 	scene.took_ms = scene.released_ms = scene.added_ms = scene.removed_ms = NEVER;
-	scene.announcements = 0;
+	scene.announcements = scene.writes = 0;
 	for (unsigned steps = 0; scene.now_ms < from_ms + ms; steps++) {
+		report_heartbeat();
 		struct vip_plan plan = vip_step(&scene.l, &scene.f, scene.now_ms);
+		if (scene.heartbeat.id != 0 && plan.wake_ms > scene.now_ms + 100)
+			plan.wake_ms = scene.now_ms + 100;
 		assert_true(steps < 10000);
 		carry_out(&plan, from_ms);
 		if (plan.order == 0 && !plan.writes)
@@ -258,23 +277,93 @@ static void an_address_in_use_leaves_the_offer(void **state)
 	assert_true(scene.c.vip.served && scene.announcements >= 5);
 }
 
+static void begin_as_watched_replica(void)
+{
+	begin("b", true);
+	scene.set = (struct settings){ .ttl_ms = 8000,
+		.loop_wait_ms = 1000,
+		.sync_mode = SYNC_QUORUM,
+		.fast_failover_auto = true };
+	settings_take_tuning(
+		&scene.set, &(struct lease_tuning){ .patient = true, .observed_s = QUIET_TIME_S });
+	scene.heartbeat.id = 1;
+	scene.b_answers = true;
+	run_for(10000);
+	assert_true(scene.c.vip.watched_ms == 1500 && scene.c.vip.short_ms == 0);
+}
+
+static void a_replica_needs_either_the_leader_or_the_dcs(void **state)
+{
+	(void)state;
+	begin_as_watched_replica();
+	run_for(60000);
+	assert_in_range(scene.writes, 13, 15);
+	assert_true(scene.l.gone_ms <= scene.now_ms + vip_lease_ms(&scene.set));
+	scene.dcs_down = true;
+	run_for(10000);
+	assert_true(scene.removed_ms == NEVER && vip_has_address(&scene.l, scene.now_ms));
+	scene.dcs_down = false;
+	run_for(1000);
+	scene.b_answers = false;
+	run_for(10000);
+	assert_true(scene.removed_ms == NEVER && scene.c.vip.watched_ms == 0);
+	assert_int_equal(scene.c.vip.lease_ms, vip_lease_ms(&scene.set));
+}
+
 static void a_replica_keeps_its_promise_and_then_rests(void **state)
 {
 	(void)state;
-	begin("b", true);
-	scene.set.fast_failover_ms = 1500;
-	scene.heartbeat.id = 1;
-	run_for(10000);
-	assert_int_equal(scene.c.vip.short_ms, 1500);
-	assert_int_equal(scene.c.vip.lease_ms, LEASE_MS);
+	begin_as_watched_replica();
 	scene.dcs_down = true;
-	run_for(3000);
+	scene.b_answers = false;
+	run_for(1600);
 	assert_in_range(scene.removed_ms, 1, 1100);
+
+	/* The leader may have the address by now. */
+	scene.b_answers = true;
+	run_for(5000);
+	assert_int_equal(scene.added_ms, NEVER);
 	scene.dcs_down = false;
 	run_for(10000);
-	assert_true(scene.present && scene.c.vip.short_ms == 0);
+	assert_true(scene.present && scene.c.vip.watched_ms == 0);
 	run_for(30000);
-	assert_int_equal(scene.c.vip.short_ms, 1500);
+	assert_int_equal(scene.c.vip.watched_ms, 1500);
+}
+
+static void only_the_watcher_takes_the_address_of_a_silent_replica(void **state)
+{
+	(void)state;
+	for (int64_t watcher = 1; watcher <= 2; watcher++) {
+		begin("a", true);
+		held_by_b(0);
+		scene.c.vip.watcher = watcher;
+		scene.c.vip.watched_ms = 1500;
+		scene.heartbeat.id = 1;
+		scene.b_asks = true;
+		run_for(10000);
+		assert_int_equal(scene.took_ms, NEVER);
+		scene.b_asks = false;
+		run_for(20000);
+		int64_t expected_ms = watcher == 1 ? 1500 : LEASE_MS - 10000;
+		assert_in_range(scene.took_ms, expected_ms - 100, expected_ms);
+	}
+}
+
+static void a_response_from_before_the_fence_adds_no_address(void **state)
+{
+	(void)state;
+	begin("a", true);
+	run_for(1000);
+	scene.now_ms = scene.l.write_ms;
+	assert_true(vip_step(&scene.l, &scene.f, scene.now_ms).writes);
+	scene.arming.expired = true;
+	run_for(100);
+	assert_false(scene.present);
+	scene.arming.expired = false;
+	scene.dcs_down = true;
+	vip_take_outcome(&scene.l, ++scene.c.vip.version, scene.now_ms);
+	run_for(3000);
+	assert_int_equal(scene.added_ms, NEVER);
 }
 
 static void a_lowered_ttl_covers_the_lifetime(void **state)
@@ -308,6 +397,9 @@ int main(void)
 		cmocka_unit_test(the_primary_refuses_the_pooler),
 		cmocka_unit_test(a_new_worker_finds_the_address),
 		cmocka_unit_test(an_address_in_use_leaves_the_offer),
+		cmocka_unit_test(a_replica_needs_either_the_leader_or_the_dcs),
+		cmocka_unit_test(only_the_watcher_takes_the_address_of_a_silent_replica),
+		cmocka_unit_test(a_response_from_before_the_fence_adds_no_address),
 		cmocka_unit_test(a_replica_keeps_its_promise_and_then_rests),
 		cmocka_unit_test(a_lowered_ttl_covers_the_lifetime),
 		cmocka_unit_test(the_kernel_removes_the_address_in_time) };

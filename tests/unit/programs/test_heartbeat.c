@@ -124,6 +124,26 @@ static int64_t asked_epoch(int64_t now_ms)
 	return out.datagrams[0].lease.epoch;
 }
 
+static bool answer_is_reported(uint64_t from, int64_t sent_at_ms)
+{
+	receive(DATAGRAM_ANSWER, from, lease, sent_at_ms, sent_at_ms + 1);
+	return out.reports;
+}
+
+static void test_only_a_missing_answer_causes_more_than_one_report(void **state)
+{
+	(void)state;
+	begin_as(LEADER);
+	exchange_set_lease(&x, &lease);
+	(void)asked_epoch(1000);
+	assert_false(answer_is_reported(B, 1000) || answer_is_reported(C, 1000));
+	assert_true(answer_is_reported(D, 1000));
+	(void)asked_epoch(1200);
+	assert_false(out.reports || answer_is_reported(B, 1200));
+	(void)asked_epoch(1400);
+	assert_true(out.reports && answer_is_reported(B, 1400));
+}
+
 static void test_a_fenced_leader_asks_for_no_grant(void **state)
 {
 	(void)state;
@@ -209,6 +229,7 @@ int main(void)
 		cmocka_unit_test(test_only_a_listed_process_grants),
 		cmocka_unit_test(test_the_lease_ends_with_all_votes_of_one_epoch),
 		cmocka_unit_test(test_which_answers_are_grants),
+		cmocka_unit_test(test_only_a_missing_answer_causes_more_than_one_report),
 		cmocka_unit_test(test_a_fenced_leader_asks_for_no_grant),
 		cmocka_unit_test(test_observing_counts_the_leases_that_would_have_expired),
 		cmocka_unit_test(test_observing_allows_for_the_interval_of_each_lease),

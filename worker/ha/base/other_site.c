@@ -28,7 +28,7 @@ static bool site_serves(const struct step *s)
 static bool is_informed(const struct step *s)
 {
 	const struct ha_site_memory *m = &s->m->site;
-	int64_t failover_ms = s->set->ttl_ms + s->set->loop_wait_ms;
+	int64_t failover_ms = settings_dcs_lease_ms(s->set) + s->set->loop_wait_ms;
 	return (m->served_ms != 0 && s->v->now_ms - m->served_ms < failover_ms) ||
 	       (m->answered_ms != 0 && s->v->now_ms - m->answered_ms < ANSWER_VALID_MS);
 }

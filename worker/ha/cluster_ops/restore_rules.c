@@ -114,8 +114,8 @@ static bool switching(struct step *s, const struct restore *r)
 		op_keeps_primary_stopped(s);
 	if (!str_eq(r->member, s->v->name))
 		return switching_other(s);
-	if (!s->has_lock && op_phase_older(s, KEY_TTLS * s->set->ttl_ms) && !s->pg_there &&
-		s->v->store != STORE_FAILING)
+	if (!s->has_lock && op_phase_older(s, KEY_TTLS * settings_dcs_lease_ms(s->set)) &&
+		!s->pg_there && s->v->store != STORE_FAILING)
 		return aborts(s, "the member that was to lead did not get the leader key");
 	/* In failsafe mode the old primary can keep running after its leader key has expired. Do
 	 * not take the key while that is possible (S1). */

@@ -3,11 +3,9 @@
 #include "common/core/str.h"
 #include "worker/ha/lease/keeper_state.h"
 
-/* The leader chooses up to two other members, the voters, to extend its short lease. It chooses
- * only members that have been responding to its heartbeats for this long. */
-#define STEADY_MS 3000
 /* A short lease fails if the supervisor does not accept it, or if no member extends it. The leader
- * then waits REST_LEASES * lease_ms before it begins a new short lease. */
+ * then waits REST_LEASES * lease_ms before it begins a new short lease. With auto the stall has
+ * raised the length by then, so one lease is enough. */
 #define REST_LEASES 20
 #define REWRITE_MS  200
 /* The interval between rewrites of the leader key once the short lease has expired. */
@@ -36,22 +34,12 @@ static const char *member_obstacle(const struct short_lease_facts *f, const char
 	return NULL;
 }
 
-const char *arming_obstacle(const struct short_lease_facts *f, const char **out_member)
+static const char *cluster_obstacle(const struct short_lease_facts *f, const char **out_member)
 {
-	const struct settings *set = f->set;
-	*out_member = "";
-	if (set->fast_failover_ms == 0)
-		return "it is not turned on";
 	if (!f->dcs_can_revoke)
 		return "it needs etcd's v3 API or the embedded etcd as the DCS";
-	if (set->pause)
-		return "the cluster is in maintenance mode";
-	if (set->failsafe_mode)
-		return "failsafe_mode is on";
-	if (set->watchdog_mode == WATCHDOG_REQUIRED)
-		return "watchdog.mode is required, and a watchdog cannot enforce so short a lease";
-	if (settings_sync_mode(set) == SYNC_OFF)
-		return "replication is asynchronous";
+	if (settings_short_lease_obstacle(f->set) != NULL)
+		return settings_short_lease_obstacle(f->set);
 	if (operation_runs(f))
 		return "a restore, a major upgrade or a stop of the cluster is in progress";
 	if (f->agent_upgrades)
@@ -62,26 +50,36 @@ const char *arming_obstacle(const struct short_lease_facts *f, const char **out_
 	return why;
 }
 
+const char *arming_obstacle(const struct short_lease_facts *f, const char **out_member)
+{
+	*out_member = "";
+	if (f->set->fast_failover_ms == 0 && !f->set->fast_failover_auto)
+		return "it is not turned on";
+	const char *why = cluster_obstacle(f, out_member);
+	if (why == NULL && f->set->fast_failover_ms == 0)
+		why = "it has turned itself off, because stalls outlast its longest lease";
+	return why;
+}
+
+/* A cluster that has turned the short lease off watches for stalls at the slowest pace. */
+static int64_t length_ms(const struct settings *set)
+{
+	if (set->fast_failover_auto && set->fast_failover_ms == 0)
+		return tuned_leases_ms[TUNED_LEASES - 1];
+	return set->fast_failover_observes ? OBSERVED_LEASE_MS : set->fast_failover_ms;
+}
+
 int64_t arming_pace_ms(const struct short_lease_facts *f, int64_t now_ms)
 {
-	if (keeper_lock(f->keeper, now_ms) == LOCK_NONE)
+	const struct vip_key *vip = &f->c->vip;
+	if (f->set->fast_failover_auto && settings_sync_mode(f->set) == SYNC_OFF)
 		return 0;
-	return f->set->fast_failover_observes ? OBSERVED_LEASE_MS : f->set->fast_failover_ms;
+	if (keeper_lock(f->keeper, now_ms) != LOCK_NONE)
+		return length_ms(f->set);
+	return !vip->released && str_eq(vip->member, f->name) ? settings_silence_ms(f->set) : 0;
 }
 
 /* ---- the voters ---- */
-
-static bool is_steady(const struct short_lease_facts *f, uint64_t id, int64_t now_ms)
-{
-	for (unsigned i = 0; i < HEARTBEAT_PEERS; i++) {
-		const struct heartbeat_peer *p = &f->heartbeat->peers[i];
-		if (p->id == id)
-			return p->answered_ms != 0 && now_ms - p->steady_since_ms >= STEADY_MS &&
-			       now_ms - p->answered_ms <
-				       short_lease_doubt_ms(f->set->fast_failover_ms);
-	}
-	return false;
-}
 
 /* Chooses the members that will extend the short lease, and returns their number. Synchronous
  * standbys are preferred. */
@@ -94,11 +92,27 @@ static unsigned choose_voters(
 			const struct member *m = &f->c->members[i];
 			uint64_t id = heartbeat_id(m->heartbeat_key);
 			if (cluster_sync_is_voter(f->c, m->name) == synchronous &&
-				is_steady(f, id, now_ms))
+				heartbeat_peer_is_steady(
+					f->heartbeat, id, length_ms(f->set), now_ms))
 				out[count++] = id;
 		}
 	}
 	return count;
+}
+
+bool arming_has_voters(const struct short_lease_facts *f, int64_t now_ms)
+{
+	const char *member;
+	uint64_t voters[SHORT_LEASE_VOTERS];
+	return cluster_obstacle(f, &member) == NULL && choose_voters(f, now_ms, voters) > 0;
+}
+
+bool arming_is_granted(const struct arming *a, const struct heartbeat_report *report)
+{
+	bool is_granted = a->phase == ARMING_ARMED && report->epoch == a->lease.epoch;
+	for (unsigned i = 0; i < SHORT_LEASE_VOTERS; i++)
+		is_granted &= a->lease.voters[i] == 0 || report->granted_ms[i] != 0;
+	return is_granted;
 }
 
 static unsigned voter_count(const struct short_lease *lease)
@@ -206,9 +220,10 @@ static bool is_outdated(const struct arming *a, const struct short_lease_facts *
 	       choose_voters(f, now_ms, voters) > voter_count(&a->lease);
 }
 
-static void rest(struct arming *a, int64_t now_ms)
+static void rest(struct arming *a, const struct short_lease_facts *f, int64_t now_ms)
 {
-	a->rest_until_ms = now_ms + REST_LEASES * a->lease.lease_ms;
+	a->rest_until_ms =
+		now_ms + (f->set->fast_failover_auto ? 1 : REST_LEASES) * a->lease.lease_ms;
 }
 
 /* Waits for the supervisor to accept the short lease. No other member knows of this lease yet, so
@@ -217,7 +232,7 @@ static void step_fencing(struct arming *a, const struct short_lease_facts *f, in
 	struct arming_plan *plan)
 {
 	if (a->refused || now_ms >= doubt_at_ms(a, true)) {
-		rest(a, now_ms);
+		rest(a, f, now_ms);
 		disarm(a, plan);
 	} else if (f->heartbeat->id != a->heartbeat_id) {
 		disarm(a, plan);
@@ -238,7 +253,7 @@ static void step_armed(struct arming *a, const struct short_lease_facts *f, int6
 	a->rewrite_at_ms = now_ms;
 	plan->voters_are_silent = now_ms >= doubt_at_ms(a, false);
 	if (plan->voters_are_silent)
-		rest(a, now_ms);
+		rest(a, f, now_ms);
 }
 
 static void step_disarming(struct arming *a, int64_t now_ms, struct arming_plan *plan)
@@ -258,6 +273,11 @@ struct arming_plan arming_step(struct arming *a, const struct short_lease_facts 
 		f->heartbeat->id == a->heartbeat_id && f->heartbeat->epoch == a->lease.epoch;
 	for (unsigned i = 0; is_current && i < SHORT_LEASE_VOTERS; i++)
 		a->granted_ms[i] = max64(a->granted_ms[i], f->heartbeat->granted_ms[i]);
+	if (a->phase >= ARMING_ARMED && now_ms >= arming_fence_ms(a) &&
+		votes_are_void(a, f, now_ms)) {
+		plan.expired_lease_ms = a->lease.lease_ms;
+		plan.stall_ms = now_ms - granted_ms(a, false);
+	}
 	if (a->phase == ARMING_OFF)
 		arm(a, f, now_ms, &plan);
 	else if (votes_are_void(a, f, now_ms))

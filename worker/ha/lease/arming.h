@@ -52,7 +52,10 @@ struct arming_plan {
 	bool tells_supervisor, tells_heartbeat; /* send arming.lease to that process */
 	bool rewrites_key;			/* pass KEEPER_REWRITE to the lease manager */
 	bool voters_are_silent; /* the leader gives up the short lease, as no member extends it */
-	int64_t wake_ms;	/* when to call again; INT64_MAX = no timer */
+	/* A short lease of this length has ended after its expiry, stall_ms after the last grant.
+	 */
+	int64_t expired_lease_ms, stall_ms;
+	int64_t wake_ms; /* when to call again; INT64_MAX = no timer */
 };
 
 /* Call this whenever anything in *f has changed, and at the wake_ms of the last returned plan. */
@@ -63,8 +66,13 @@ void arming_take_answer(struct arming *a, bool accepted);
  * Returns INT64_MAX if there is no short lease. */
 int64_t arming_fence_ms(const struct arming *a);
 
+/* Whether each voter has granted the short lease. One that never has would not vote. */
+bool arming_is_granted(const struct arming *a, const struct heartbeat_report *report);
+/* Whether a short lease could begin now, if the settings had a length for it. */
+bool arming_has_voters(const struct short_lease_facts *f, int64_t now_ms);
+
 /* Returns why no short lease is allowed, or NULL. *out_member is the member at fault, or "". */
 const char *arming_obstacle(const struct short_lease_facts *f, const char **out_member);
-/* Returns the length of the short lease, or 0 if this member is not the leader. pgregent-heartbeat
- * derives the interval between its requests from this value. */
+/* Returns the length of the short lease, or 0 if this member neither leads nor holds the virtual
+ * IP. pgregent-heartbeat derives the interval between its requests from this value. */
 int64_t arming_pace_ms(const struct short_lease_facts *f, int64_t now_ms);

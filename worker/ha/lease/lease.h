@@ -12,8 +12,9 @@
  * at the end of the lease, so these rules only make the stop earlier and cleaner. The key is
  * released only after PostgreSQL has stopped writing (S2).
  *
- * With fast_failover, arming.c begins and ends the short lease, programs/heartbeat/exchange.c
- * counts the votes, and revocation.c decides when another member deletes the leader key. */
+ * With fast_failover, tuner.c chooses the length for auto, arming.c begins and ends the short
+ * lease, programs/heartbeat/exchange.c counts the votes, and revocation.c decides when another
+ * member deletes the leader key. */
 #pragma once
 #include "worker/ha/base/base.h"
 

@@ -8,7 +8,6 @@
 #define LIFETIME_MIN_S 5
 #define WRITE_MS       250 /* of each lease, for the response of the DCS */
 #define RENEWALS       4   /* in one lifetime of the address */
-#define SHORT_RENEWALS 3   /* in the time of a replica's promise */
 #define REST_PROMISES  20  /* after a promise has cost the address, as for the short lease */
 #define DOUBLINGS_MAX  8
 #define AGAIN_MS       200 /* after a write or a removal that failed */
@@ -41,10 +40,15 @@ static bool is_due(struct turn *t, int64_t at_ms)
 
 /* It ends about when the leader key of a lost machine can expire at the earliest, so that the next
  * leader need not wait for it. */
+static int64_t lease_ms_for(int64_t ttl_ms, int64_t loop_wait_ms)
+{
+	int64_t lifetime_s = (ttl_ms - min64(loop_wait_ms, ttl_ms / 3)) / 1000 - 1;
+	return max64(lifetime_s, LIFETIME_MIN_S) * 1000 + VIP_MARGIN_MS + WRITE_MS;
+}
+
 int64_t vip_lease_ms(const struct settings *set)
 {
-	int64_t lifetime_s = (set->ttl_ms - min64(set->loop_wait_ms, set->ttl_ms / 3)) / 1000 - 1;
-	return max64(lifetime_s, LIFETIME_MIN_S) * 1000 + VIP_MARGIN_MS + WRITE_MS;
+	return lease_ms_for(set->ttl_ms, settings_configured_loop_wait_ms(set));
 }
 
 static int64_t renewal_ms(int64_t lease_ms)
@@ -104,7 +108,7 @@ static int64_t pooler_grace_ms(const struct vip_lease *l, const struct vip_facts
 {
 	if (f->pooler_is_refused && !l->present)
 		return POOLER_GRACE_MS;
-	return POOLER_GRACE_MS + (f->pooler_runs ? f->set->ttl_ms : 0);
+	return POOLER_GRACE_MS + (f->pooler_runs ? settings_dcs_lease_ms(f->set) : 0);
 }
 
 /* An address that is in use does not withdraw the offer: every member would find the same. */
@@ -167,6 +171,7 @@ static void observe_key(struct turn *t)
 	l->seen_version = c->vip.version;
 	l->seen_epoch = c->epoch;
 	l->seen_ms = t->now_ms;
+	l->seen_lease_ms = c->vip.lease_ms != 0 ? c->vip.lease_ms : l->seen_lease_ms;
 	if (c->vip.version > l->version && !names_me(l, &c->vip))
 		l->version = 0;
 }
@@ -199,64 +204,66 @@ bool vip_has_duties(const struct vip_lease *l, const struct vip_key *key, int64_
 	       (l->seen_ms != 0 && key_is_mine(l, key, now_ms) && !l->releasing);
 }
 
-static int64_t heard_holder_ms(const struct turn *t)
-{
-	const struct member *holder = cluster_member_peek(t->f->c, t->f->c->vip.member);
-	for (unsigned i = 0; holder != NULL && holder->has_heartbeat && i < HEARTBEAT_PEERS; i++) {
-		const struct heartbeat_peer *p = &t->f->heartbeat->peers[i];
-		if (p->id == heartbeat_id(holder->heartbeat_key))
-			return max64(p->answered_ms, t->l->leader_ms);
-	}
-	return t->l->leader_ms;
-}
-
-/* A replica's promise is used only if its heartbeat is silent too, so that a new worker or an
- * election in the DCS moves nothing. A former leader may have kept the address for as long as this
- * member's failsafe acknowledgement. */
+/* A former leader may have kept the address for as long as this member's failsafe acknowledgement.
+ */
 static int64_t lease_end_ms(const struct turn *t)
 {
-	const struct vip_key *key = &t->f->c->vip;
-	int64_t seen_ms = t->l->seen_ms;
-	int64_t end_ms = seen_ms + (key->lease_ms != 0 ? key->lease_ms : vip_lease_ms(t->f->set));
-	if (key->short_ms != 0)
-		end_ms = min64(end_ms,
-			max64(seen_ms + key->short_ms, heard_holder_ms(t) + key->short_ms / 2));
-	return max64(end_ms, t->f->failsafe_promise_ms);
-}
-
-static int64_t short_lease_ms(const struct settings *set)
-{
-	return set->pause || set->failsafe_mode ? 0 : set->fast_failover_ms;
+	const struct vip_lease *l = t->l;
+	const struct vip_facts *f = t->f;
+	int64_t lease_ms = f->c->vip.lease_ms != 0 ? f->c->vip.lease_ms
+						   : max64(vip_lease_ms(f->set), l->seen_lease_ms);
+	int64_t promise_ms =
+		vip_promise_is_over(f->c, f->heartbeat, l->seen_ms)
+			? t->now_ms
+			: vip_older_promise_ms(f->c, f->heartbeat, l->seen_ms, l->leader_ms);
+	return max64(min64(l->seen_ms + lease_ms, promise_ms), f->failsafe_promise_ms);
 }
 
 /* The leader's promise is its epoch. */
-static int64_t promise_ms(struct turn *t)
+static struct vip_terms wanted_terms(struct turn *t)
 {
-	bool promises = t->f->follows_pooler && !leads(t) && t->f->heartbeat->id != 0 &&
-			t->now_ms >= t->l->rest_until_ms;
-	return promises ? short_lease_ms(t->f->set) : 0;
+	const struct vip_facts *f = t->f;
+	if (!f->follows_pooler || leads(t))
+		return (struct vip_terms){ 0 };
+	return vip_promise_wanted(
+		&t->l->promise, f->set, f->c, f->heartbeat, t->now_ms, &t->plan.wake_ms);
 }
 
-/* etcd drops requests during its elections, so a promise must leave time for a second one. The
- * timeout doubles, because the DCS may only be slow. */
-static int64_t write_timeout_ms(const struct turn *t)
+/* The lease is as patient as that of the leader key, unless only its end could move the address
+ * away from a lost replica. */
+static int64_t wanted_lease_ms(struct turn *t, struct vip_terms terms)
 {
-	int64_t short_ms = t->f->follows_pooler ? short_lease_ms(t->f->set) : 0;
-	int64_t timeout_ms =
-		short_ms != 0 ? short_lease_usable_ms(short_ms) / 2 << t->l->failures : 0;
+	const struct settings *set = t->f->set;
+	if (set->patient && (leads(t) || terms.watched_ms != 0 || set->fast_failover_ms == 0))
+		return lease_ms_for(settings_dcs_lease_ms(set), set->loop_wait_ms);
+	return vip_lease_ms(set);
+}
+
+/* etcd drops requests during its elections. So a write that a promise or a failover waits for must
+ * leave time for a second one. The timeout doubles, because the DCS may only be slow. */
+static int64_t write_timeout_ms(const struct turn *t, struct vip_terms terms)
+{
+	const struct vip_lease *l = t->l;
+	bool is_plain_renewal = l->version != 0 && vip_terms_equal(terms, l->promise.extended) &&
+				(terms.watched_ms != 0 || l->promise.until_ms == 0);
+	int64_t short_ms =
+		t->f->follows_pooler && !is_plain_renewal ? vip_promise_ms(t->f->set) : 0;
+	int64_t timeout_ms = short_ms != 0 ? short_lease_usable_ms(short_ms) / 2 << l->failures : 0;
 	return timeout_ms < t->f->set->retry_timeout_ms ? timeout_ms : 0;
 }
 
-/* A write may take effect without a response. So its promise binds from now on, and after ttl was
- * lowered its lease still covers the lifetime that the address has. */
+/* A write may take effect without a response. So a shorter lease binds from now on, and it still
+ * covers the lifetime that the address has. */
 static void write_key(struct turn *t, bool releases)
 {
 	struct vip_lease *l = t->l;
-	int64_t lease_ms = vip_lease_ms(t->f->set);
+	struct vip_terms terms = releases ? (struct vip_terms){ 0 } : wanted_terms(t);
+	int64_t lease_ms = wanted_lease_ms(t, terms);
 	l->sent = (struct vip_key){ .version = l->version != 0 ? l->version : t->f->c->vip.version,
 		.holder_id = l->holder_id,
 		.lease_ms = max64(lease_ms, l->gone_ms - t->now_ms),
-		.short_ms = releases ? 0 : promise_ms(t),
+		.watcher = terms.watcher,
+		.watched_ms = terms.watched_ms,
 		.served = !releases && vip_has_address(l, t->now_ms),
 		.released = releases,
 		.epoch = t->f->arming->lease.epoch };
@@ -264,30 +271,27 @@ static void write_key(struct turn *t, bool releases)
 	str_copy_or_empty(l->sent.address, sizeof(l->sent.address), t->f->address);
 	l->writing = t->plan.writes = true;
 	l->releasing = releases;
+	l->sent_is_void = false;
 	l->sent_ms = t->now_ms;
 	l->sent_until_ms = t->now_ms + lease_ms;
+	l->until_ms = min64(l->until_ms, l->sent_until_ms);
 	t->plan.key = l->sent;
-	t->plan.write_timeout_ms = write_timeout_ms(t);
-	if (l->sent.short_ms != 0)
-		l->promised_ms = min64(l->promised_ms != 0 ? l->promised_ms : INT64_MAX,
-			t->now_ms + short_lease_usable_ms(l->sent.short_ms));
+	t->plan.write_timeout_ms = write_timeout_ms(t, terms);
+	vip_promise_sent(&l->promise, terms, t->now_ms);
 }
 
 void vip_take_outcome(struct vip_lease *l, int64_t version, int64_t now_ms)
 {
 	l->writing = false;
-	l->version = l->releasing ? 0 : version;
+	l->version = l->releasing || l->sent_is_void ? 0 : version;
 	l->write_ms = now_ms + AGAIN_MS;
 	l->failures = version != 0 ? 0 : l->failures + (l->failures < DOUBLINGS_MAX);
 	if (l->version == 0)
 		return;
-	int64_t usable_ms = l->sent.short_ms != 0 ? short_lease_usable_ms(l->sent.short_ms) : 0;
-	int64_t interval_ms = renewal_ms(l->sent_until_ms - l->sent_ms);
 	l->until_ms = l->sent_until_ms;
-	l->promised_ms = usable_ms != 0 ? l->sent_ms + usable_ms : 0;
-	l->write_ms = l->sent_ms + (usable_ms != 0 ? min64(interval_ms, usable_ms / SHORT_RENEWALS)
-						   : interval_ms);
+	l->write_ms = l->sent_ms + renewal_ms(l->sent_until_ms - l->sent_ms);
 	l->inherited = false;
+	vip_promise_written(&l->promise, vip_terms_of(&l->sent), l->sent_ms);
 }
 
 /* It waits for the snapshot that has all writes of the fenced leader. A write that fails is not
@@ -348,18 +352,30 @@ void vip_take_process_loss(struct vip_lease *l, int64_t now_ms)
 	take_link(l, true, now_ms);
 }
 
+/* Before it has read the DCS, a new worker must assume the shortest length that auto can choose. */
+static int64_t inherited_promise_ms(const struct vip_facts *f)
+{
+	const struct settings *set = f->set;
+	bool is_unknown = set->fast_failover_auto && !f->has_read_dcs &&
+			  settings_short_lease_obstacle(set) == NULL;
+	int64_t promise_ms = is_unknown ? tuned_leases_ms[0] : vip_promise_ms(set);
+	int64_t written_ms = f->c->vip.watched_ms;
+	return written_ms != 0 && (promise_ms == 0 || written_ms < promise_ms) ? written_ms
+									       : promise_ms;
+}
+
 /* A new worker cannot know what the previous one has promised. A running primary shows that its
  * short lease has not expired. */
 static bool promise_has_ended(struct turn *t)
 {
 	struct vip_lease *l = t->l;
-	int64_t short_ms = short_lease_ms(t->f->set);
+	int64_t short_ms = inherited_promise_ms(t->f);
 	if (l->inherited && short_ms != 0 && !t->f->primary_runs &&
 		is_due(t, l->started_ms + short_lease_usable_ms(short_ms)))
 		return true;
-	if (l->promised_ms == 0 || !is_due(t, l->promised_ms))
+	if (l->promise.until_ms == 0 || !is_due(t, l->promise.until_ms))
 		return false;
-	l->rest_until_ms = t->now_ms + REST_PROMISES * short_ms;
+	l->promise.rest_until_ms = t->now_ms + REST_PROMISES * short_ms;
 	return true;
 }
 
@@ -369,16 +385,23 @@ static void remove_address(struct turn *t)
 		t->l->removing = true;
 }
 
-static int64_t address_until_ms(const struct turn *t)
+/* A patient lease does not lengthen the lifetime. If all processes of the agent die, the address
+ * stays for that long, and keeps the next holder from adding it. */
+static int64_t address_until_ms(struct turn *t)
 {
 	const struct vip_facts *f = t->f;
-	int64_t lease_ms = vip_lease_ms(f->set), until_ms = 0;
+	int64_t lease_ms = vip_lease_ms(f->set), until_ms = 0, held_ms = t->l->until_ms;
+	int64_t step_ms = t->now_ms - t->now_ms % renewal_ms(lease_ms);
+	if (f->set->fast_failover_auto && held_ms > t->now_ms + lease_ms) {
+		held_ms = step_ms + lease_ms;
+		(void)is_due(t, step_ms + renewal_ms(lease_ms));
+	}
 	if (leads_unfenced(f) && f->dcs_fails)
-		until_ms = t->now_ms - t->now_ms % renewal_ms(lease_ms) + lease_ms;
+		until_ms = step_ms + lease_ms;
 	else if (keeper_in_failsafe(f->keeper))
 		until_ms = keeper_lease_until_ms(f->keeper);
 	bool has_had_address = t->l->gone_ms != 0 || t->l->inherited;
-	return has_had_address ? max64(until_ms, t->l->until_ms) : t->l->until_ms;
+	return has_had_address ? max64(until_ms, held_ms) : held_ms;
 }
 
 /* The announcements correct the caches of clients that another machine has misled, or that missed
@@ -414,9 +437,10 @@ static void hold(struct turn *t)
 		keep_address(t);
 	else if (l->gone_ms != 0)
 		remove_address(t);
-	bool news = l->version != 0 && ((!l->sent.served && vip_has_address(l, t->now_ms)) ||
-					       l->sent.epoch != t->f->arming->lease.epoch ||
-					       l->sent.short_ms != promise_ms(t));
+	bool news = l->version != 0 &&
+		    ((!l->sent.served && vip_has_address(l, t->now_ms)) ||
+			    l->sent.epoch != t->f->arming->lease.epoch ||
+			    !vip_terms_equal(vip_terms_of(&l->sent), wanted_terms(t)));
 	if (!l->writing && (news || is_due(t, l->write_ms)))
 		write_key(t, false);
 }
@@ -442,7 +466,8 @@ static void wait_for_lease(struct turn *t, bool wanted)
 	bool takes = wanted && l->answered && l->link_failed_ms == 0;
 	bool passes_on =
 		!takes && f->follows_pooler && l->offer == VIP_OFFER_FAILS && !f->c->vip.released;
-	l->until_ms = l->promised_ms = 0;
+	l->until_ms = 0;
+	vip_promise_written(&l->promise, (struct vip_terms){ 0 }, 0);
 	if (!l->writing && (takes || passes_on) && key_is_free(t) && is_due(t, l->write_ms))
 		write_key(t, passes_on);
 	(void)order(t, VIP_ASK, l->link_failed_ms != 0 ? RECHECK_MS : CHECK_MS);
@@ -465,6 +490,12 @@ static void step_with_key(struct turn *t)
 	observe_leader(t);
 	observe_offer(t);
 	adopt(t);
+	vip_promise_extend(&l->promise, t->f->set, t->f->heartbeat);
+	/* The other members may release the key from now on, so only a later write counts. */
+	if (t->f->arming->expired) {
+		l->until_ms = 0;
+		l->sent_is_void = l->writing;
+	}
 	if (release_for_fenced_leader(t)) {
 		t->plan.wake_ms = t->now_ms;
 		return;

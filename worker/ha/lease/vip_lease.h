@@ -16,10 +16,11 @@
  * leader that runs without the DCS, in failsafe or maintenance mode, may keep the address.
  *
  * With fast_failover the holder also promises to remove the address sooner than the kernel would:
- * a leader when its short lease expires, and a replica short_ms after its last renewal. */
+ * a leader when its short lease expires, and a replica as vip_promise.h describes. */
 #pragma once
 #include "common/core/ipc/vip_contract.h"
 #include "worker/ha/lease/arming.h"
+#include "worker/ha/lease/vip_promise.h"
 
 enum vip_listener {
 	VIP_LISTENS,
@@ -72,11 +73,12 @@ struct vip_lease {
 	int failures; /* in a row */
 	struct vip_key sent;
 	int64_t sent_ms, sent_until_ms, write_ms; /* write_ms: when the next one is due */
-	int64_t promised_ms;   /* when a replica must remove the address; 0 = it made no promise */
-	int64_t rest_until_ms; /* it makes no promise before this time */
+	bool sent_is_void; /* the short lease has expired since that write was sent */
+	struct vip_promise promise;
 
 	/* The other members. */
 	int64_t seen_version, seen_ms; /* since when the key is unchanged; 0 = not read yet */
+	int64_t seen_lease_ms;	       /* of the last key that was there */
 	unsigned seen_epoch;
 	int64_t leader_version, leader_ms; /* the same for the leader key */
 	int64_t unfenced_until_ms;	   /* until when this member leads in maintenance mode */
@@ -107,6 +109,7 @@ void vip_take_process_loss(struct vip_lease *l, int64_t now_ms);
 /* version: the key's new one, or 0 if the write has failed or its outcome is unknown. */
 void vip_take_outcome(struct vip_lease *l, int64_t version, int64_t now_ms);
 
+/* The length of the lease, unless fast_failover lets it be longer. */
 int64_t vip_lease_ms(const struct settings *set);
 /* This machine answers for the address. */
 bool vip_has_address(const struct vip_lease *l, int64_t now_ms);

@@ -13,15 +13,6 @@ void exchange_init(struct exchange *x, uint64_t id)
 	x->report.id = id;
 }
 
-static int peer_index(const struct exchange *x, uint64_t id)
-{
-	for (int i = 0; id != 0 && i < HEARTBEAT_PEERS; i++) {
-		if (x->report.peers[i].id == id)
-			return i;
-	}
-	return -1;
-}
-
 static int voter_index(const struct short_lease *lease, uint64_t id)
 {
 	for (int i = 0; lease->epoch > 0 && i < SHORT_LEASE_VOTERS; i++) {
@@ -42,10 +33,11 @@ void exchange_set_peers(
 	struct exchange before = *x;
 	for (unsigned i = 0; i < HEARTBEAT_PEERS; i++) {
 		uint64_t id = i < count ? ids[i] : 0;
-		int known = peer_index(&before, id);
+		int known = heartbeat_peer_index(&before.report, id);
 		x->report.peers[i] = known >= 0 ? before.report.peers[known]
 						: (struct heartbeat_peer){ .id = id };
 		x->last_request_ms[i] = known >= 0 ? before.last_request_ms[known] : 0;
+		x->report.asked_ms[i] = known >= 0 ? before.report.asked_ms[known] : 0;
 	}
 	/* The time in which this member did not ask is no interruption. */
 	if (x->pace_lease_ms == 0 && x->own.epoch == 0)
@@ -91,6 +83,15 @@ static void observe(struct exchange *x, int64_t sent_at_ms, int64_t now_ms)
 	x->report.observed_ms += sent_at_ms - x->answered_ms;
 }
 
+static bool all_have_answered(const struct exchange *x)
+{
+	for (unsigned i = 0; i < HEARTBEAT_PEERS && x->report.peers[i].id != 0; i++) {
+		if (x->report.peers[i].answered_ms < x->requested_ms)
+			return false;
+	}
+	return true;
+}
+
 static void take_answer(struct exchange *x, struct heartbeat_peer *peer, const struct datagram *d,
 	int64_t now_ms, struct exchange_output *out)
 {
@@ -105,11 +106,13 @@ static void take_answer(struct exchange *x, struct heartbeat_peer *peer, const s
 	if (peer->answered_ms == 0 || now_ms - peer->answered_ms > short_lease_doubt_ms(pace_ms(x)))
 		peer->steady_since_ms = now_ms;
 	peer->answered_ms = d->sent_at_ms;
+	/* While all peers answer, one report for each request is enough, and wakes the worker less.
+	 */
+	out->reports = x->lacked_answer || all_have_answered(x);
 	int voter = voter_index(&x->own, d->from);
 	if (voter < 0 || !same_lease(&d->lease, &x->own))
 		return;
 	x->report.granted_ms[voter] = out->granted_ms = d->sent_at_ms;
-	out->reports = true;
 }
 
 /* PostgreSQL is fenced by then. If only the answers are lost, further requests would keep the
@@ -124,6 +127,7 @@ static bool has_expired(const struct exchange *x, int64_t now_ms)
 
 static void request(struct exchange *x, int64_t now_ms, struct exchange_output *out)
 {
+	out->reports = x->lacked_answer = !all_have_answered(x);
 	x->requested_ms = now_ms;
 	if (x->first_request_ms == 0)
 		x->first_request_ms = now_ms;
@@ -134,7 +138,6 @@ static void request(struct exchange *x, int64_t now_ms, struct exchange_output *
 			.lease = has_expired(x, now_ms) ? (struct short_lease){ 0 } : x->own,
 			.sent_at_ms = now_ms },
 		out);
-	out->reports |= x->own.epoch == 0;
 }
 
 /* ---- as a voter ---- */
@@ -164,6 +167,7 @@ static void take_request(struct exchange *x, int peer, const struct datagram *d,
 	if (d->sent_at_ms <= x->last_request_ms[peer])
 		return;
 	x->last_request_ms[peer] = d->sent_at_ms;
+	x->report.asked_ms[peer] = now_ms;
 	out->datagrams[out->count++] = (struct datagram){ .kind = DATAGRAM_ANSWER,
 		.from = x->report.id,
 		.to = d->from,
@@ -220,8 +224,9 @@ static void clear(struct exchange_output *out)
 void exchange_receive(
 	struct exchange *x, const struct datagram *d, int64_t now_ms, struct exchange_output *out)
 {
-	int peer = peer_index(x, d->from);
+	int peer = heartbeat_peer_index(&x->report, d->from);
 	clear(out);
+	x->report.made_ms = now_ms;
 	if (peer < 0 || d->to != x->report.id)
 		return;
 	switch (d->kind) {
@@ -244,6 +249,7 @@ static int64_t request_due_ms(const struct exchange *x)
 void exchange_tick(struct exchange *x, int64_t now_ms, struct exchange_output *out)
 {
 	clear(out);
+	x->report.made_ms = now_ms;
 	if (now_ms >= request_due_ms(x))
 		request(x, now_ms, out);
 	if (now_ms >= vote_due_ms(&x->promise))

@@ -1,7 +1,7 @@
 /* The requests, grants and votes of the short lease, for one member in both roles: it asks while it
- * leads, and otherwise it answers. tests/model/README.md describes the protocol. This code does no
- * I/O and reads no clock, so tests/sim can run it. Datagrams are authenticated before they come
- * here. */
+ * leads or holds the virtual IP, and it answers. tests/model/README.md describes the protocol. This
+ * code does no I/O and reads no clock, so tests/sim can run it. Datagrams are authenticated before
+ * they come here. */
 #pragma once
 #include "common/model/short_lease.h"
 
@@ -35,6 +35,7 @@ struct exchange {
 	int64_t first_request_ms; /* for that lease; 0 = none yet */
 	int64_t pace_lease_ms, requested_ms, request_at_ms;
 	int64_t answered_ms; /* the newest of all peers */
+	bool lacked_answer;  /* some peer did not answer the previous request */
 	/* As a voter. The epoch only grows. */
 	struct promise {
 		uint64_t leader;

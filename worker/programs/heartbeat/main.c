@@ -38,6 +38,7 @@ struct program {
 	struct exchange exchange;
 	struct exchange_output output;
 	bool report_due;
+	bool reports_whole; /* a worker of an earlier release knows only the shorter report */
 	int64_t granted_ms; /* the newest that the supervisor has got */
 	struct loop_timer tick_timer, report_timer, socket_timer;
 };
@@ -140,6 +141,7 @@ static void close_worker(struct program *p)
 {
 	loop_fd_remove(&p->loop, p->worker_fd);
 	fd_close(&p->worker_fd);
+	p->reports_whole = false;
 }
 
 static void on_worker(struct loop *l, int fd, short revents, void *arg)
@@ -159,6 +161,8 @@ static void on_worker(struct loop *l, int fd, short revents, void *arg)
 	else if (rc == ERR_OK && m.type == MSG_HEARTBEAT_LEASE &&
 		 take_tail(&m, &lease, sizeof(lease)))
 		exchange_set_lease(&p->exchange, &lease);
+	else if (rc == ERR_OK && m.type == MSG_HEARTBEAT_WANT_WHOLE)
+		p->reports_whole = true;
 	else
 		close_worker(p);
 	p->report_due = true;
@@ -197,7 +201,11 @@ static void report(struct program *p, int64_t now_ms)
 	struct heartbeat_report r = p->exchange.report;
 	memcpy(r.key, p->self.public_key, sizeof(r.key));
 	r.id = p->udp.fd >= 0 ? r.id : 0;
-	send_message(p->worker_fd, MSG_HEARTBEAT_REPORT, NULL, &r, sizeof(r));
+	if (p->reports_whole)
+		send_message(p->worker_fd, MSG_HEARTBEAT_WHOLE_REPORT, NULL, &r, sizeof(r));
+	else
+		send_message(
+			p->worker_fd, MSG_HEARTBEAT_REPORT, NULL, &r, HEARTBEAT_REPORT_FIRST_BYTES);
 	p->report_due = false;
 	loop_timer_set(&p->loop, &p->report_timer, now_ms + REPORT_MS, on_timer, p);
 }

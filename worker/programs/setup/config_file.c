@@ -276,11 +276,10 @@ static void write_bootstrap(const struct setup *s, struct buf *out)
 		s->o.from_backup != NULL ? "the original's settings take precedence"
 					 : "afterwards: pgregentctl edit-config");
 	line(out, "    ttl: " DEFAULT_AS_TEXT(INIT_TTL_S), NULL,
-		"seconds until a lost leader is replaced");
+		"seconds until a failover without fast_failover");
 	buf_adds(out, "    loop_wait: 1\n    retry_timeout: 3\n");
-	if (s->o.fast_failover != NULL)
-		line(out, "    fast_failover:", s->o.fast_failover,
-			"needs UDP on the REST API's port");
+	line(out, "    fast_failover:", s->o.fast_failover != NULL ? s->o.fast_failover : "auto",
+		"needs UDP on the REST API's port");
 	if (machine_has_commit_module(s))
 		line(out, "    protect_commits: true", NULL,
 			"each node needs the module pgregent_commits");

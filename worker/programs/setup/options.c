@@ -100,7 +100,7 @@ static const struct option {
 	{ "notify", "WHERE", INIT | SET, SECRET, AT(notify),
 		"a URL or a program that hears of trouble, - to read it, or none" },
 	{ "fast-failover", "TIME", INIT, TEXT, AT(fast_failover),
-		"replace a lost leader after 1s to 10s, such as 1500ms; or observe" },
+		"replace a lost leader after 1s to 10s; auto (default), off or observe" },
 	{ "backup", "WHERE", INIT | SET, TEXT, AT(backup),
 		"back up to this shared directory, as this YAML file says, or none" },
 	{ "standby-of", "TOKEN", INIT, TEXT, AT(standby_of),

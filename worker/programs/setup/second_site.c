@@ -33,7 +33,8 @@ enum err_code second_site_check(struct setup *s, struct err *err)
  * need its pg_hba. Slots and the state of commands belong to the first site. */
 static json_t *first_configuration(const struct setup *s, const json_t *theirs)
 {
-	static const char *const kept[] = { "ttl", "loop_wait", "retry_timeout", "postgresql" };
+	static const char *const kept[] = { "ttl", "loop_wait", "retry_timeout", "fast_failover",
+		"postgresql" };
 	char slot[64];
 	site_slot_name(json_path_or_empty(s->registry, "site.scope"), slot);
 	json_t *config = json_pack("{s:o,s:{s:o}}", "standby_cluster",

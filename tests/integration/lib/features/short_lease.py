@@ -10,6 +10,12 @@ def is_etcd_leader(m: Machine) -> bool:
     return status["header"]["member_id"] == status.get("leader")
 
 
+def granted_ttl(m: Machine) -> int:
+    """The length of the DCS lease that the leader key has, or 0 without a key."""
+    keys = etcdctl(m, "get", "/service/main/leader").get("kvs")
+    return etcdctl(m, "lease", "timetolive", f"{keys[0]['lease']:x}")["granted-ttl"] if keys else 0
+
+
 def short_lease_of(m: Machine) -> dict:
     members = json.loads(m.run("pgregentctl", "status", "--format", "json").stdout or "{}").get("members", [])
     return next((row.get("fast_failover") for row in members if row["name"] == m.name), None) or {}

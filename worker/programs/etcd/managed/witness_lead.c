@@ -15,7 +15,7 @@ static bool fast_failover_is_on(struct node *n, const char *base)
 	snprintf(key, sizeof(key), "%sconfig", n->prefix);
 	return entry_get(n, base, key, &config) &&
 	       fast_failover_read(json_object_get(config.doc, FAST_FAILOVER_SETTING), &setting) &&
-	       setting.lease_ms != 0;
+	       (setting.lease_ms != 0 || setting.is_auto);
 }
 
 bool witness_should_lead(struct node *n, const char *base, struct raft_place *out)
