@@ -45,15 +45,16 @@ def cell_in(text: str) -> Cell:
 
 
 def grid_in(text: str) -> dict[str, dict[str, Cell]]:
-    """The cells by column and row."""
+    """The cells by column and row. An object of the page's list that has no row in a table is whole there."""
     grid = {}
+    objects = [plain(name) for line in re.findall(r"(?m)^> (.*)", text) for name in line.rstrip(",").split(",")]
     for table in re.findall(r"(?m)(?:^\|.*\n)+", text):
         heading, _, *lines = [line.strip("|").split("|") for line in table.splitlines()]
         for number, column in enumerate(map(plain, heading[1:]), 1):
             cells = {plain(line[0]): cell_in(line[number]) for line in lines}
             if column in grid or len(cells) != len(lines) or any(len(line) != len(heading) for line in lines):
                 raise ValueError(f"the table with the column {column!r} repeats a row or a column, or has a row of another length")
-            grid[column] = cells
+            grid[column] = dict.fromkeys(objects, cell_in(WHOLE)) | cells
     return grid
 
 
