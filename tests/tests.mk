@@ -148,7 +148,7 @@ integration: ## integration tests; K=name selects some (pytest -k)
 	@$(MAKE) --no-print-directory SAN=1 integration-bins integration-debs-full integration-released
 	@tests/run/integration.sh "$(K)"
 guide: deps-install-web ## run all commands of docs/guide, and rewrite the outputs that have changed, or with ALL=1 all; PAGES='a b' runs fewer; as root
-	@$(MAKE) --no-print-directory SAN=0 all $(DEBS)/pg13.ready $(DEBS)/pg15.8.ready $(DEBS)/pg18.ready $(DEBS)/pgbackrest-newest.ready
+	@$(MAKE) --no-print-directory SAN=0 all $(DEBS)/pg13.ready $(DEBS)/pg15.8.ready $(DEBS)/pg17.ready $(DEBS)/pgbackrest.ready
 	@PGREGENT_BUILD=build/release PGREGENT_REWRITE_GUIDE=$(if $(ALL),all,changed) PGREGENT_GUIDE_PAGES='$(PAGES)' \
 		tests/run/integration.sh test_the_whole_guide tests/integration/guide
 .PHONY: guide
@@ -159,14 +159,14 @@ compile-commands: ## compile_commands.json, for clangd and other editors' tools
 	@tests/lint/compile_commands.py $(CC) $(CPPFLAGS) $(filter-out -MMD -MP,$(CFLAGS)) >compile_commands.json
 .PHONY: compile-commands
 # Pages of the manual that are printed from the code.
-PAGES := $(patsubst tests/docs/%.c,$(B)/tests/docs/%,$(wildcard tests/docs/*_page.c))
-$(PAGES): %: %.o $(CONFIG_A) $(A_EXT)
+PAGE_PROGRAMS := $(patsubst tests/docs/%.c,$(B)/tests/docs/%,$(wildcard tests/docs/*_page.c))
+$(PAGE_PROGRAMS): %: %.o $(CONFIG_A) $(A_EXT)
 	$(call link,$^,$(LIBS_EXT) -lm)
-pages: $(PAGES)
-deps: $(PAGES) ## check includes, libraries and calls against the layers
-	@PAGES="$(PAGES)" tests/lint/layers.sh
-docs: $(PAGES) ## rewrite the pages of the manual that are generated from the code
-	@set -e; for p in $(PAGES); do name=$${p##*/}; $$p >docs/reference/$${name%_page}.md; done
+pages: $(PAGE_PROGRAMS)
+deps: $(PAGE_PROGRAMS) ## check includes, libraries and calls against the layers
+	@PAGES="$(PAGE_PROGRAMS)" tests/lint/layers.sh
+docs: $(PAGE_PROGRAMS) ## rewrite the pages of the manual that are generated from the code
+	@set -e; for p in $(PAGE_PROGRAMS); do name=$${p##*/}; $$p >docs/reference/$${name%_page}.md; done
 
 .PHONY: manifests
 manifests: $(DEBS)/helm.ready ## rewrite the plain manifests of docker/kubernetes from the Helm chart
