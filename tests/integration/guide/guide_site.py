@@ -17,6 +17,7 @@ from features.backup_rig import fetched
 from guide_old_server import OldServer, sql
 from namespaces.booted import NETWORK, OWN_ADDRESS, BootedMachine, booted_machines
 from namespaces.debian import start_main_cluster
+from namespaces.own_network import ip
 
 MACHINES = {"node1": 11, "node2": 12, "node3": 13, "app": 50, "other": 60}
 CHAT = "chat.example.org"
@@ -119,11 +120,11 @@ class Site:
                 unit = pathlib.Path(ROOT, "conf/packaging", name).read_text()
                 machine.write("/usr/lib/systemd/system/" + name, unit.replace("/usr/local/bin", "/usr/bin"))
             machine.ok("systemctl", "daemon-reload")
-        elif package == "postgresql-18":
-            machine.link("/usr/lib/postgresql/18", os.path.realpath(fetched("pg18", "usr/lib/postgresql/18")))
-        elif package == "pgbackrest" and machine.path("/usr/lib/postgresql/18").is_symlink():
-            # The repository that has PostgreSQL 18 also has a pgBackRest for it.
-            machine.link("/usr/bin/pgbackrest", os.path.realpath(fetched("pgbackrest-newest", "usr/bin/pgbackrest")))
+        elif package == "postgresql-17":
+            machine.link("/usr/lib/postgresql/17", os.path.realpath(fetched("pg17", "usr/lib/postgresql/17")))
+        elif package == "pgbackrest" and machine.path("/usr/lib/postgresql/17").is_symlink():
+            # The repository that has PostgreSQL 17 also has a pgBackRest for it.
+            machine.link("/usr/bin/pgbackrest", os.path.realpath(fetched("pgbackrest", "usr/bin/pgbackrest")))
         elif package == "postgresql" and self.outdated:
             machine.link(POSTGRESQL, os.path.realpath(fetched("pg15.8", "env")))
         else:
@@ -140,6 +141,8 @@ class Site:
             "the lease is lengthened": self.lengthen_lease,
             "node1 loses power": self.lose_first_node,
             "node1 gets power again": self.machines["node1"].power_on,
+            "node1 and node2 are lost for good": self.lose_majority,
+            "node1 and node2 are new machines": lambda: [node.replace() for node in self.nodes[:2]],
             "the application keeps writing": lambda: self.start_writer(WRITER),
             "the application keeps connecting": lambda: self.start_writer(CONNECTING_WRITER),
             "the application gets its new strings": self.deploy_again,
@@ -226,15 +229,24 @@ class Site:
         first.ok("runuser", "-u", "postgres", "--", "psql", "-h", "/run/postgresql", "-c", "SELECT pg_logical_emit_message(true, 'guide', '')")
         first.power_off()
 
+    def lose_majority(self) -> None:
+        """The page expects that node3 has all rows."""
+        position = sql(self.nodes[0], "postgres", "SELECT pg_current_wal_lsn()")
+        query = f"SELECT pg_last_wal_replay_lsn() >= '{position}'"
+        wait_until(lambda: sql(self.nodes[2], "postgres", query) == "t", 120, query, every=0.5)
+        # A power cut takes a moment here, in which the two remaining nodes must not reach each other.
+        for node in self.nodes[:2]:
+            ip("link", "set", "dev", node.name, "down")
+        for node in self.nodes[:2]:
+            node.power_off()
+
 
 @contextlib.contextmanager
 def site(work: str, outdated: bool) -> Iterator[Site]:
     os.mkdir(work + "/backups")
     give_to_pg_user(work + "/backups")
-    shared = {"/mnt/backups": work + "/backups"}
-    if outdated:
-        # The unpacked programs have their own paths built in.
-        unpacked = os.path.realpath(ROOT + "/build/debs")
-        shared[unpacked] = unpacked
+    # The unpacked programs have their own paths built in.
+    unpacked = os.path.realpath(ROOT + "/build/debs")
+    shared = {"/mnt/backups": work + "/backups", unpacked: unpacked}
     with booted_machines(work, MACHINES, shared, ALIASES) as machines, chat_server(work, list(machines.values())) as messages:
         yield Site(machines, messages, outdated, work)

@@ -11,13 +11,20 @@ from guide_reader import Reader
 from guide_site import POSTGRESQL, site
 
 FIRST_PAGES = 3
+# Each of these follows the first pages in a cluster of its own, because it needs an outdated PostgreSQL, or replaces machines.
+OWN_CLUSTER = ("minor-update", "worst-day")
 NEWER_REFUSAL = ("login rejected", "no authentication method is found")
 
 
-def follow(work, pages, outdated, rewrite):
-    with site(work, outdated) as machines:
-        reader = Reader(machines, rewrite)
-        for page in pages:
+def follow(work, first, later=(), rewrite=""):
+    """The outputs of the first pages are rewritten only by the tour that reads on in order."""
+    names = {page.path.stem for page in later}
+    with site(work, outdated="minor-update" in names) as machines:
+        reader = Reader(machines, rewrite if names.isdisjoint(OWN_CLUSTER) else "")
+        for page in first:
+            reader.follow(page)
+        reader.rewrite = rewrite
+        for page in later:
             reader.follow(page)
 
 
@@ -30,24 +37,28 @@ def for_this_debian(page):
     return page
 
 
-def chosen(pages, names):
-    """Every page builds on the first ones, so those always run."""
+def tours(names):
+    """The lists of pages that each follow the first pages in one cluster. Without names, that is all pages."""
+    pages = guide()
     unknown = set(names) - {page.path.stem for page in pages}
     assert not unknown, f"PGREGENT_GUIDE_PAGES: docs/guide has no page {', '.join(sorted(unknown))}"
-    return pages[:FIRST_PAGES] + [page for page in pages[FIRST_PAGES:] if not names or page.path.stem in names]
+    later = [page for page in pages[FIRST_PAGES:] if not names or page.path.stem in names]
+    alone = [pytest.param([page], id=page.path.stem) for page in later if page.path.stem in OWN_CLUSTER]
+    together = [page for page in later if page.path.stem not in OWN_CLUSTER]
+    return alone if names and len(alone) == len(set(names)) else [pytest.param(together, id="in-order"), *alone]
 
 
 @pytest.mark.root
 def test_the_first_pages(work):
-    follow(work, map(for_this_debian, guide()[:FIRST_PAGES]), outdated=False, rewrite="")
+    follow(work, map(for_this_debian, guide()[:FIRST_PAGES]))
 
 
 @pytest.mark.root
-def test_the_whole_guide(work):
+@pytest.mark.parametrize("later", tours(os.environ.get("PGREGENT_GUIDE_PAGES", "").split()))
+def test_the_whole_guide(work, later):
     assert b"output_plugin_libraries" in pathlib.Path(POSTGRESQL, "bin/postgres").read_bytes(), \
         "the guide needs Debian's current minor version of PostgreSQL: run make deps-install-web"
-    pages = chosen(guide(), os.environ.get("PGREGENT_GUIDE_PAGES", "").split())
-    follow(work, pages, outdated=True, rewrite=os.environ.get("PGREGENT_REWRITE_GUIDE", ""))
+    follow(work, guide()[:FIRST_PAGES], later, os.environ.get("PGREGENT_REWRITE_GUIDE", ""))
 
 
 def test_each_page_has_commands_and_is_written_back_unchanged():

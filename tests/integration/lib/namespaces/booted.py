@@ -48,6 +48,9 @@ class BootedMachine:
         self.group = f"{own_cgroup()}/pgregent-test.{uuid.uuid4().hex}"
         self.unshare: subprocess.Popen | None = None
         self.systemd = 0
+        self.make_disk()
+
+    def make_disk(self) -> None:
         for suffix in ("", ".files", ".work"):
             os.mkdir(f"{self.root}{suffix}")
         subprocess.run(["mount", "-t", "overlay", "overlay", "-o", f"lowerdir=/,upperdir={self.root}.files,workdir={self.root}.work", self.root],
@@ -57,10 +60,10 @@ class BootedMachine:
                 self.vacated(path)
         for unit in BOOT_UNITS:
             self.link("/etc/systemd/system/sysinit.target.wants/" + unit, "/lib/systemd/system/" + unit)
-        self.write("/etc/hostname", name + "\n")
+        self.write("/etc/hostname", self.name + "\n")
         self.write("/etc/machine-id", uuid.uuid4().hex + "\n")
         self.write("/etc/default/locale", "LANG=C.UTF-8\n")
-        for path in ("/var/log/journal", "/var/lib/postgresql", *shared):
+        for path in ("/var/log/journal", "/var/lib/postgresql", *self.shared):
             self.path(path).mkdir(parents=True, exist_ok=True)
         give_to_pg_user(self.path("/var/lib/postgresql"))
 
@@ -124,6 +127,15 @@ class BootedMachine:
     def boot_after_shutdown(self) -> None:
         self.unshare.wait(300)
         self.power_off()
+        self.power_on()
+
+    def replace(self) -> None:
+        """Boots an empty machine under the same name and address."""
+        hosts = self.path("/etc/hosts").read_text()
+        self.close()
+        self.root = self.root.with_name(self.root.name + "-new")
+        self.make_disk()
+        self.write("/etc/hosts", hosts)
         self.power_on()
 
     def inside(self, *argv: str) -> list[str]:
