@@ -3,8 +3,6 @@
 
 #include "common/core/margin.h"
 
-#define STEADY_MS 3000
-
 const int64_t observed_leases_ms[OBSERVED_LEASES] = { 1000, 1500, 2000, 3000, 5000, 10000 };
 
 uint64_t heartbeat_id(const uint8_t key[static HEARTBEAT_KEY_BYTES])
@@ -42,15 +40,6 @@ int heartbeat_peer_index(const struct heartbeat_report *report, uint64_t id)
 			return i;
 	}
 	return -1;
-}
-
-bool heartbeat_peer_is_steady(
-	const struct heartbeat_report *report, uint64_t id, int64_t lease_ms, int64_t now_ms)
-{
-	int i = heartbeat_peer_index(report, id);
-	return i >= 0 && report->peers[i].answered_ms != 0 &&
-	       now_ms - report->peers[i].steady_since_ms >= STEADY_MS &&
-	       now_ms - report->peers[i].answered_ms < short_lease_doubt_ms(lease_ms);
 }
 
 int64_t short_lease_recommended_ms(const struct heartbeat_report *report)

@@ -71,8 +71,5 @@ int64_t short_lease_survives_ms(int64_t lease_ms);
 int64_t short_lease_doubt_ms(int64_t lease_ms);
 /* The index in report->peers, or -1. */
 int heartbeat_peer_index(const struct heartbeat_report *report, uint64_t id);
-/* Whether that peer has been answering without a gap for some seconds. */
-bool heartbeat_peer_is_steady(
-	const struct heartbeat_report *report, uint64_t id, int64_t lease_ms, int64_t now_ms);
 /* The shortest of observed_leases_ms that is one step above all that would have expired, or 0. */
 int64_t short_lease_recommended_ms(const struct heartbeat_report *report);

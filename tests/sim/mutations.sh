@@ -65,7 +65,7 @@ vip: the kernel is taken to be at most 1 s late (S30) | common/core/ipc/vip_cont
 vip: a dead link does not count (V30) | worker/ha/lease/vip_lease.c | if (link_fails || | if (false ||
 vip: a dead pooler does not count (V30) | worker/ha/lease/vip_lease.c | || pooler_fails || | ||
 vip: a leader that cannot serve passes no lease on (V30) | worker/ha/lease/vip_lease.c | (takes || passes_on) && | takes &&
-vip: a replica makes no promise (V30) | worker/ha/lease/vip_promise.c | if (length_ms == 0 || | if (true ||
+vip: a replica makes no promise (V30) | worker/ha/lease/vip_promise.c | if (vip_promise_ms(set) == 0 || | if (true ||
 vip: a stall of the worker moves the address | worker/ha/lease/vip_promise.c | max64(seen_ms, report->asked_ms[holder]) | seen_ms
 vip: the loss of the leader moves the address from a replica | worker/ha/lease/vip_lease.c | (f->pooler_runs ? settings_dcs_lease_ms(f->set) : 0) | 0
 vip: the leader does not give way (X275) | worker/ha/outage/unfit_leader.c | i = 0; s->v->service.lacks_vip && | i = 0; false &&
@@ -116,7 +116,7 @@ short lease: a voter votes early | worker/programs/heartbeat/exchange.c | .until
 short lease: it ends without the DCS | worker/ha/lease/arming.c | return held > epoch || | return held > epoch || a->phase == ARMING_DISARMING ||
 auto: a false failover raises nothing | worker/ha/lease/arming.c | plan.expired_lease_ms = a->lease.lease_ms; | plan.expired_lease_ms = 0;
 auto: the DCS is never patient | worker/ha/lease/tuner.c | key->patient = patient; | key->patient = false;
-auto: heartbeats extend no promise | worker/ha/lease/vip_promise.c | peer->answered_ms != 0 && | false &&
+auto: heartbeats extend no promise | worker/ha/lease/vip_promise.c | if (peer->answered_ms != 0 && | if (false &&
 short lease: the leader cannot leave it | worker/ha/lease/arming.c | plan->rewrites_key = true; | plan->rewrites_key = false;
 keeper: the lease counts from the answer | worker/ha/lease/keeper_rules.c | k->lease_until_ms = ev->sent_at_ms + ttl; | k->lease_until_ms = now_ms + ttl + 2000;
 keeper: unknown counts as renewed | worker/ha/lease/keeper_rules.c | if (k->open)@@NL@@		k->open--;@@NL@@ | 	struct keeper_event yes = *ev;@@NL@@	yes.outcome = yes.outcome == HA_OUT_UNKNOWN ? HA_OUT_OK : yes.outcome;@@NL@@	ev = &yes;@@NL@@

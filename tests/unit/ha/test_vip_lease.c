@@ -310,6 +310,17 @@ static void a_replica_needs_either_the_leader_or_the_dcs(void **state)
 	assert_int_equal(scene.c.vip.lease_ms, vip_lease_ms(&scene.set));
 }
 
+static void a_gap_in_the_answers_gives_a_new_promise_at_once(void **state)
+{
+	(void)state;
+	begin_as_watched_replica();
+	scene.now_ms += 700;
+	run_for(100);
+	assert_true(scene.writes == 2 && scene.c.vip.watched_ms == 1500);
+	run_for(10000);
+	assert_int_equal(scene.removed_ms, NEVER);
+}
+
 static void a_replica_keeps_its_promise_and_then_rests(void **state)
 {
 	(void)state;
@@ -400,6 +411,7 @@ int main(void)
 		cmocka_unit_test(a_replica_needs_either_the_leader_or_the_dcs),
 		cmocka_unit_test(only_the_watcher_takes_the_address_of_a_silent_replica),
 		cmocka_unit_test(a_response_from_before_the_fence_adds_no_address),
+		cmocka_unit_test(a_gap_in_the_answers_gives_a_new_promise_at_once),
 		cmocka_unit_test(a_replica_keeps_its_promise_and_then_rests),
 		cmocka_unit_test(a_lowered_ttl_covers_the_lifetime),
 		cmocka_unit_test(the_kernel_removes_the_address_in_time) };

@@ -3,6 +3,9 @@
 #include "common/core/str.h"
 #include "worker/ha/lease/keeper_state.h"
 
+/* The leader chooses up to two other members, the voters, to extend its short lease. It chooses
+ * only members that have been responding to its heartbeats for this long. */
+#define STEADY_MS 3000
 /* A short lease fails if the supervisor does not accept it, or if no member extends it. The leader
  * then waits REST_LEASES * lease_ms before it begins a new short lease. With auto the stall has
  * raised the length by then, so one lease is enough. */
@@ -81,6 +84,16 @@ int64_t arming_pace_ms(const struct short_lease_facts *f, int64_t now_ms)
 
 /* ---- the voters ---- */
 
+static bool is_steady(const struct short_lease_facts *f, uint64_t id, int64_t now_ms)
+{
+	int i = heartbeat_peer_index(f->heartbeat, id);
+	if (i < 0)
+		return false;
+	const struct heartbeat_peer *p = &f->heartbeat->peers[i];
+	return p->answered_ms != 0 && now_ms - p->steady_since_ms >= STEADY_MS &&
+	       now_ms - p->answered_ms < short_lease_doubt_ms(length_ms(f->set));
+}
+
 /* Chooses the members that will extend the short lease, and returns their number. Synchronous
  * standbys are preferred. */
 static unsigned choose_voters(
@@ -92,8 +105,7 @@ static unsigned choose_voters(
 			const struct member *m = &f->c->members[i];
 			uint64_t id = heartbeat_id(m->heartbeat_key);
 			if (cluster_sync_is_voter(f->c, m->name) == synchronous &&
-				heartbeat_peer_is_steady(
-					f->heartbeat, id, length_ms(f->set), now_ms))
+				is_steady(f, id, now_ms))
 				out[count++] = id;
 		}
 	}

@@ -25,19 +25,23 @@ int64_t vip_promise_ms(const struct settings *set)
 /* ---- as the holder ---- */
 
 /* A promise is withdrawn as soon as the watcher is in doubt, which leaves half of its length for
- * the write. */
+ * the write. So is one that answers no longer extend, and the next write then makes a new one. */
 struct vip_terms vip_promise_wanted(const struct vip_promise *p, const struct settings *set,
 	const struct cluster *c, const struct heartbeat_report *report, int64_t now_ms,
 	int64_t *wake_ms)
 {
-	int64_t length_ms = vip_promise_ms(set);
+	static const struct vip_terms none;
 	int leader = index_of(cluster_leader_peek(c), report);
-	if (length_ms == 0 || leader < 0 || now_ms < p->rest_until_ms ||
-		!heartbeat_peer_is_steady(report, report->peers[leader].id, length_ms, now_ms))
-		return (struct vip_terms){ 0 };
-	*wake_ms = min64(
-		*wake_ms, report->peers[leader].answered_ms + short_lease_doubt_ms(length_ms));
-	return (struct vip_terms){ watcher_of(report->peers[leader].id), length_ms };
+	if (vip_promise_ms(set) == 0 || leader < 0 || now_ms < p->rest_until_ms)
+		return none;
+	const struct heartbeat_peer *peer = &report->peers[leader];
+	struct vip_terms terms = { watcher_of(peer->id), vip_promise_ms(set) };
+	int64_t doubt_at_ms = peer->answered_ms + short_lease_doubt_ms(terms.watched_ms);
+	bool had_gap = vip_terms_equal(terms, p->extended) && peer->steady_since_ms > p->written_ms;
+	if (peer->answered_ms == 0 || now_ms >= doubt_at_ms || had_gap)
+		return none;
+	*wake_ms = min64(*wake_ms, doubt_at_ms);
+	return terms;
 }
 
 /* A write may take effect without a response, so its promise binds from now on. Until the response
