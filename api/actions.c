@@ -68,6 +68,12 @@ void action_forget(struct request *r)
 	}
 }
 
+/* The holder of the virtual IP sends its request up to twice a second. */
+static enum log_level log_level_of(const struct request *r)
+{
+	return r->route->action == API_VIP_CLIENTS ? LOG_DEBUG : LOG_INFO;
+}
+
 static void forward(struct request *r, const char *tail, size_t len)
 {
 	struct api *a = r->api;
@@ -88,7 +94,8 @@ static void forward(struct request *r, const char *tail, size_t len)
 					 : "the worker does not respond");
 		return;
 	}
-	log_info("request verb=%s path=%s id=%llu", r->verb, r->path, (unsigned long long)id);
+	log_line(log_level_of(r), "request verb=%s path=%s id=%llu", r->verb, r->path,
+		(unsigned long long)id);
 	if (r->session != 0)
 		log_info("web page: a browser sent the request id=%llu login=%llu",
 			(unsigned long long)id, (unsigned long long)r->session);
@@ -140,7 +147,8 @@ static void answer_request(struct request *r, const struct ipc_msg *m)
 		reply_text(r, 500, "malformed response from the worker");
 		return;
 	}
-	log_info("answer status=%u id=%llu", head->status, (unsigned long long)m->id);
+	log_line(log_level_of(r), "answer status=%u id=%llu", head->status,
+		(unsigned long long)m->id);
 	if (config && head->status == 200 && r->session != 0) {
 		reply_json(r, 200, json_object()); /* A session does not open GET /config either. */
 		return;

@@ -67,6 +67,7 @@ static const struct route table[] = {
 	ACT("POST", "reload", API_RELOAD, BODY_IGNORED, LOCAL_MS),
 	ACT("POST", "pgregent/checks", API_CHECKS, BODY_IGNORED, CHECKS_MS),
 	ACT("POST", "pgregent/pooler", API_POOLER, BODY_REQUIRED, PEER_MS),
+	ACT("POST", "pgregent/vip-clients", API_VIP_CLIENTS, BODY_REQUIRED, PEER_MS),
 	ACT("POST", "pgregent/pg-upgrade", API_PG_UPGRADE, BODY_REQUIRED, RESTART_MS),
 	ACT("POST", "pgregent/backup", API_BACKUP, BODY_REQUIRED, RESTART_MS),
 	ACT("POST", "pgregent/restore", API_RESTORE, BODY_REQUIRED, RESTART_MS),

@@ -96,11 +96,22 @@ static bool test_notify_request(struct worker *w, const struct ipc_msg *m)
 	return true;
 }
 
+static bool vip_request(struct worker *w, const struct ipc_msg *m)
+{
+	const struct msg_api_req *request = m->payload;
+	struct err err = ERR_INIT;
+	if (m->type != MSG_API_REQ || m->id == 0 || request->kind != API_VIP_CLIENTS)
+		return false;
+	unsigned status = vip_clients_request(&w->vip, m->tail, m->tail_len, &err);
+	requests_answer(&w->requests, m->id, status, API_TEXT, status == 200 ? "OK" : err.text);
+	return true;
+}
+
 static void on_request(const struct ipc_msg *m, void *arg)
 {
 	struct worker *w = arg;
 	if (!test_notify_request(w, m) && !report_request(&w->explain, m) &&
-		!checks_request(&w->checks, m))
+		!checks_request(&w->checks, m) && !vip_request(w, m))
 		requests_message(&w->requests, m);
 }
 

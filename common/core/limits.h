@@ -41,5 +41,6 @@
 #define LIMIT_TTL_MIN_MS	 3000
 #define LIMIT_SHORT_LEASE_MIN_MS 1000 /* of fast_failover */
 #define LIMIT_SHORT_LEASE_MAX_MS 10000
+#define LIMIT_VIP_CLIENTS	 32768 /* connections that are woken after a move; 640 kB */
 #define LIMIT_HANG_MIN_S	 5 /* primary_hang_timeout: less tells no hung server from a slow one */
 #define LIMIT_HANG_MAX_S	 86400

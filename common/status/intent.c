@@ -151,6 +151,7 @@ static enum cluster_command command_of(
 	case API_REPORT_MEMBER:
 	case API_REPORT_EVENTS:
 	case API_TEST_NOTIFY:
+	case API_VIP_CLIENTS:
 	case API_CHECKS:
 	case API_POOLER: break;
 	}

@@ -46,7 +46,7 @@ allowed() { # file -> regular expressions, separated by spaces, for the start of
 	worker/peers/*) echo "common/ worker/base/ worker/store/ worker/peers/" ;;
 	worker/pooler/*) echo "common/ worker/(base|store|peers|postgres|pooler)/" ;;
 	worker/fast_failover/*) echo "common/ worker/(base|store|fast_failover)/ worker/ha/lease/" ;;
-	worker/vip/*) echo "common/ worker/(base|store|pooler|vip)/ worker/ha/lease/" ;;
+	worker/vip/*) echo "common/ worker/(base|store|peers|pooler|vip)/ worker/ha/lease/" ;;
 	worker/citus/*) echo "common/ worker/(base|store|peers|ha|postgres|citus)/" ;;
 	worker/server/cluster_ops/*) echo "common/ worker/(base|store|pooler|ha|postgres|server)/" ;;
 	worker/server/*) echo "common/ worker/base/ worker/store/ worker/peers/ worker/pooler/ worker/citus/ worker/ha/ worker/postgres/ worker/server/" ;;

@@ -6,6 +6,7 @@
 #include "common/core/log.h"
 #include "common/core/str.h"
 #include "common/core/utf8.h"
+#include "common/core/ipc/bigtail.h"
 #include "common/core/ipc/vip_contract.h"
 #include "worker/vip/vip.h"
 
@@ -19,7 +20,7 @@ void vip_link_close(struct vip *v)
 		return;
 	loop_fd_remove(&v->g->loop, l->fd);
 	fd_close(&l->fd);
-	l->connected = false;
+	l->connected = l->can_wake = false;
 	l->op = 0;
 }
 
@@ -58,6 +59,7 @@ static void take_state(struct vip *v, const struct msg_vip *state)
 	bool link_works = l->op != VIP_SET && str_starts(state->failure, VIP_IN_USE);
 	vip_take_state(&v->lease, l->op, present, failed && !link_works, clock_boot_ms());
 	l->op = 0;
+	l->can_wake = state->until_ms == VIP_WAKE_KNOWN;
 	utf8_copy(l->interface, sizeof(l->interface), state->interface);
 	/* Only the next VIP_SET shows whether the address is still in use. */
 	if (failed || (!v->lease.set_failed && v->lease.link_failed_ms == 0))
@@ -121,4 +123,19 @@ void vip_link_order(struct vip *v, uint32_t op, int64_t until_ms)
 	v->link.ordered_ms = clock_boot_ms();
 	if (ipc_send(v->link.fd, MSG_VIP_ORDER, 0, &order, NULL, 0, NULL, 0, &err) != ERR_OK)
 		lose(v, "pgregent-vip has exited");
+}
+
+/* A failure does not replace the process: the address matters more than these packets. */
+enum err_code vip_link_wake(struct vip *v, const struct client_set *dead, struct err *err)
+{
+	struct msg_vip order = { 0 };
+	AUTO_FD fd = -1;
+	if (!v->link.can_wake)
+		return err_set(
+			err, ERR_STATE, 0, "pgregent-vip is starting, or is of an earlier release");
+	memcpy(order.address, v->set.address, sizeof(order.address));
+	memcpy(order.interface, v->set.interface, sizeof(order.interface));
+	enum err_code rc = bigtail_make(dead->rows, dead->count * sizeof(*dead->rows), &fd, err);
+	return rc != ERR_OK ? rc
+			    : ipc_send(v->link.fd, MSG_VIP_WAKE, 0, &order, NULL, 0, &fd, 1, err);
 }

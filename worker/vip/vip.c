@@ -2,6 +2,7 @@
 #include "worker/vip/vip.h"
 
 #include "common/core/clock.h"
+#include "common/core/minmax.h"
 #include "common/core/rng.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
@@ -101,6 +102,7 @@ static void take_settings(struct vip *v)
 	struct rng rng;
 	rng_seed_random(&rng);
 	v->set = v->wanted;
+	vip_clients_forget(v);
 	vip_link_close(v);
 	v->link = (struct vip_link){ .connected = false };
 	v->lease = (struct vip_lease){ .holder_id = 1 + (int64_t)rng_below(&rng, 1ULL << 52) };
@@ -141,7 +143,7 @@ void vip_follow(struct vip *v, bool primary_runs)
 		stale_member(v->g);
 		turn_want(v->g, "virtual IP");
 	}
-	wake_ms = plan.wake_ms < wake_ms ? plan.wake_ms : wake_ms;
+	wake_ms = min64(min64(wake_ms, plan.wake_ms), vip_clients_follow(v, now_ms));
 	if (wake_ms != INT64_MAX)
 		loop_timer_set(&v->g->loop, &v->timer, wake_ms, on_timer, v);
 }
@@ -196,8 +198,9 @@ json_t *vip_describe(const struct vip *v)
 {
 	if (v->set.address[0] == '\0')
 		return json_null();
-	return json_pack("{s:s,s:o,s:s,s:b}", "address", v->set.address, "interface",
+	return json_pack("{s:s,s:o,s:s,s:b,s:i}", "address", v->set.address, "interface",
 		json_string_or_null(v->link.interface), "follows",
 		v->wanted.follows_pooler ? "pooler" : "leader", "held",
-		vip_has_address(&v->lease, clock_boot_ms()));
+		vip_has_address(&v->lease, clock_boot_ms()), "connections",
+		(int)vip_clients_count(v));
 }

@@ -5,10 +5,13 @@
 #include "common/config/sections/vip.h"
 #include "worker/ha/lease/vip_lease.h"
 #include "worker/pooler/pooler.h"
+#include "worker/vip/client_lists.h"
+#include "worker/vip/client_sender.h"
 
 /* process.c: the connection to pgregent-vip. */
 struct vip_link {
 	bool connected;
+	bool can_wake; /* the process knows MSG_VIP_WAKE */
 	int fd;
 	int64_t start_ms;   /* when the supervisor may be asked for a new process */
 	uint32_t op;	    /* of the order that has no response yet; 0 = none */
@@ -17,6 +20,18 @@ struct vip_link {
 	char failure[240];  /* "" = none */
 	char rival[240]; /* which other machine answers for the address that this one has; "" = none
 			  */
+};
+
+/* clients.c: the connections to the address. */
+struct vip_clients {
+	struct client_lists earlier;
+	bool holds; /* the other fields are used only while this member has the address */
+	struct client_sender own;
+	uint64_t stamp; /* of the kernel's table at the last scan */
+	int64_t scanned_ms;
+	bool warned;	  /* that a scan was incomplete */
+	unsigned rounds;  /* of packets to the clients of earlier holders, so far */
+	int64_t round_ms; /* when the next one is due; INT64_MAX = all are done */
 };
 
 struct vip {
@@ -30,6 +45,7 @@ struct vip {
 	struct vip_link link;
 	struct loop_timer timer;
 	struct vip_lease lease;
+	struct vip_clients clients;
 
 	bool shutting_down;
 	void (*on_released)(void *arg);
@@ -55,9 +71,17 @@ const struct vip_settings *vip_seen_from_outside(const struct vip *v);
 bool vip_is_served(const struct vip *v, int64_t now_ms);
 json_t *vip_describe(const struct vip *v); /* for the member's report; null without a section */
 
+/* clients.c */
+int64_t vip_clients_follow(struct vip *v, int64_t now_ms); /* returns when to call it again */
+void vip_clients_forget(struct vip *v);
+unsigned vip_clients_count(const struct vip *v); /* of the holder, as this member knows it */
+/* Returns the status for POST /pgregent/vip-clients. Unless that is 200, err has the reason. */
+unsigned vip_clients_request(struct vip *v, const char *body, size_t len, struct err *err);
+
 /* process.c */
 void vip_link_take(struct vip *v, int fd);
 /* False: no order can be sent now. *wake_ms is then lowered to the end of that wait. */
 bool vip_link_ready(struct vip *v, int64_t now_ms, int64_t *wake_ms);
 void vip_link_order(struct vip *v, uint32_t op, int64_t until_ms);
+MUST_USE enum err_code vip_link_wake(struct vip *v, const struct client_set *dead, struct err *err);
 void vip_link_close(struct vip *v);

@@ -6,17 +6,8 @@
 
 #include "common/config/load/local.h"
 #include "common/core/str.h"
+#include "common/core/vip_client.h"
 #include "common/ext/json.h"
-
-static bool is_unicast(int family, const unsigned char *ip)
-{
-	const struct in6_addr *six = (const void *)ip;
-	if (family == AF_INET)
-		return ip[0] != 0 && ip[0] != 127 && ip[0] < 224;
-	return !IN6_IS_ADDR_UNSPECIFIED(six) && !IN6_IS_ADDR_LOOPBACK(six) &&
-	       !IN6_IS_ADDR_MULTICAST(six) && !IN6_IS_ADDR_LINKLOCAL(six) &&
-	       !IN6_IS_ADDR_V4MAPPED(six);
-}
 
 static enum err_code read_address(const json_t *section, struct vip_settings *out, struct err *err)
 {
@@ -28,7 +19,7 @@ static enum err_code read_address(const json_t *section, struct vip_settings *ou
 	if (!json_text(value, text, sizeof(text)) || !str_is_one_line(text))
 		text[0] = '\0';
 	int family = strchr(text, ':') != NULL ? AF_INET6 : AF_INET;
-	if (inet_pton(family, text, &ip) != 1 || !is_unicast(family, ip.s6_addr) ||
+	if (inet_pton(family, text, &ip) != 1 || !vip_is_unicast(family, ip.s6_addr) ||
 		inet_ntop(family, &ip, out->address, sizeof(out->address)) == NULL)
 		return err_set(err, ERR_INVAL, 0,
 			"vip.address \"%.80s\": a free IPv4 or IPv6 address of the members' subnet "

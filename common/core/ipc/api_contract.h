@@ -59,6 +59,7 @@ enum api_kind {
 	API_BACKUP,	 /* POST /pgregent/backup */
 	API_RESTORE,	 /* POST /pgregent/restore */
 	API_TEST_NOTIFY, /* local socket only: POST /pgregent/test-notify */
+	API_VIP_CLIENTS, /* POST /pgregent/vip-clients */
 };
 /* Except in the answer to FAILSAFE, the field lsn is an enum reply_code, or -1. An earlier
  * pgregent-api ignores it. */

@@ -475,7 +475,9 @@ struct msg_empty {
 	X(HEARTBEAT_REPORT, RM(ROLE_HEARTBEAT), RM(ROLE_WORKER), MSG_NO_PAYLOAD, 1)                \
 	/* After the first of these, the second replaces HEARTBEAT_REPORT on this connection. */   \
 	X(HEARTBEAT_WANT_WHOLE, RM(ROLE_WORKER), RM(ROLE_HEARTBEAT), MSG_NO_PAYLOAD, 0)            \
-	X(HEARTBEAT_WHOLE_REPORT, RM(ROLE_HEARTBEAT), RM(ROLE_WORKER), MSG_NO_PAYLOAD, 1)
+	X(HEARTBEAT_WHOLE_REPORT, RM(ROLE_HEARTBEAT), RM(ROLE_WORKER), MSG_NO_PAYLOAD, 1)          \
+	/* One descriptor (bigtail.h): an array of struct vip_client. It gets no response. */      \
+	X(VIP_WAKE, RM(ROLE_WORKER), RM(ROLE_VIP), struct msg_vip, 0)
 
 enum msg_type {
 	MSG_NONE = 0,

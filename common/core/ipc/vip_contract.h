@@ -14,6 +14,9 @@ enum vip_op {
  * but another machine answers for the address too, and `failure` says which. */
 #define VIP_CONTESTED 2u
 
+/* In `until_ms` of a state. A pgregent-vip of an earlier release would exit at MSG_VIP_WAKE. */
+#define VIP_WAKE_KNOWN 1
+
 /* The beginning of a failure that is not the fault of this machine's link. */
 #define VIP_IN_USE "the address is in use"
 

@@ -112,7 +112,7 @@ def test_a_cluster_responds_as_described(cluster):
             (leader, "POST", "/pgregent/restore", {"action": "show"}, 200), (leader, "POST", "/pgregent/restore", {"action": "x"}, 400),
             (leader, "POST", "/pgregent/backup", {"action": "list"}, 409), (leader, "POST", "/pgregent/backup", {"action": "x"}, 400),
             (leader, "POST", "/sigterm", None, 202), (leader, "POST", "/citus", {"a": 1}, 501), (leader, "POST", "/mpp", {"a": 1}, 501),
-            (leader, "POST", "/pgregent/test-notify", None, 501),
+            (leader, "POST", "/pgregent/test-notify", None, 501), (leader, "POST", "/pgregent/vip-clients", {"holder": 1}, 412),
             (leader, "POST", "/upgrade", None, 501), (leader, "POST", "/status-local", None, 501), (leader, "POST", "/failsafe", {}, 502),
             (leader, "POST", "/reinitialize", {}, 503), (leader, "DELETE", "/switchover", None, 404), (leader, "DELETE", "/restart", None, 404),
             (leader, "POST", "/failover", {"candidate": "nobody"}, 412), (replica, "POST", "/restart", {"schedule": LATER}, 202),

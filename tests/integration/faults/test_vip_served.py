@@ -2,14 +2,14 @@
 import base64
 import json
 import os
-import shutil
 import subprocess
 import time
 
 import pytest
 
 from basics.util import BUILD, wait_until
-from features.one_address import VIP, AddressLog, Application, holders, install_authorities, printed_string, wait_holder
+from features.one_address import (VIP, AddressLog, Application, break_pooler, holders, install_authorities, printed_string, switch_over, wait_holder,
+                                  wait_other_holder)
 from features.short_lease import wait_short_lease
 from members.released import BUILT, install, require_release
 from namespaces.machines import CONFIG, create_application, etcdctl, machines_on_bridge, wait_cluster
@@ -50,20 +50,6 @@ def conditions(m):
 
 def wait_writes(m, text):
     wait_until(lambda: text in " ".join(m.run("pgregentctl", "status").stdout.split()), BOUND, lambda: m.run("pgregentctl", "status").stdout, every=1)
-
-
-def wait_other_holder(machines, former, address=VIP):
-    return wait_until(lambda: (now := holders(machines, address)) and former not in now and now[0], BOUND, "another holder", every=0.2)
-
-
-def break_pooler(m):
-    m.ok("sh", "-c", f"mount --bind /usr/bin/false {shutil.which('pgbouncer') or '/usr/sbin/pgbouncer'} && pkill -KILL -x pgbouncer")
-
-
-def switch_over(machines, to):
-    wait_cluster(machines, "Quorum Standby", BOUND)
-    command = ("pgregentctl", "switchover", "--candidate", to.name, "--force")
-    wait_until(lambda: "Successfully" in to.run(*command).stdout, BOUND, "a switchover", every=2)
 
 
 def test_the_address_moves_to_a_pooler_that_serves(machines):

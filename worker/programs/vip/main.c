@@ -1,6 +1,7 @@
-/* pgregent-vip: adds and removes the virtual IP as the worker orders it on descriptor 3. It is the
- * only process that uses CAP_NET_ADMIN and CAP_NET_RAW, and it makes no decision. It exits with its
- * worker and leaves the address, which the next worker renews or the kernel removes. */
+/* pgregent-vip: adds and removes the virtual IP, and wakes its clients, as the worker orders it on
+ * descriptor 3. It is the only process that uses CAP_NET_ADMIN and CAP_NET_RAW, and it makes no
+ * decision. It exits with its worker and leaves the address, which the next worker renews or the
+ * kernel removes. */
 #include <linux/capability.h>
 #include <stdio.h>
 #include <string.h>
@@ -10,10 +11,11 @@
 #include "common/core/clock.h"
 #include "common/core/fd.h"
 #include "common/core/ipc/ipc.h"
+#include "common/core/log.h"
 #include "common/core/loop.h"
 #include "common/core/str.h"
 #include "common/core/ipc/vip_contract.h"
-#include "worker/programs/vip/vip_program.h"
+#include "worker/programs/vip/wake.h"
 
 #define WORKER_FD 3
 #define CALL_MS	  200 /* of the margin, for the system call that sets the lifetime */
@@ -43,6 +45,7 @@ struct program {
 	struct err refusal;
 	int64_t refused_until_ms;
 	struct rivals rivals;
+	struct waker waker;
 };
 
 static enum err_code check_capabilities(struct err *err)
@@ -173,7 +176,13 @@ static void on_order(struct loop *l, int fd, short revents, void *arg)
 		loop_stop(l);
 		return;
 	}
-	struct msg_vip state = { .op = order->op };
+	if (m.type == MSG_VIP_WAKE) {
+		wake_begin(&p->waker, l, order, m.fd_count > 0 ? m.fds[0] : -1);
+		for (int i = 0; i < m.fd_count; i++)
+			close(m.fds[i]);
+		return;
+	}
+	struct msg_vip state = { .op = order->op, .until_ms = VIP_WAKE_KNOWN };
 	bool failed = carry_out(p, order, &a, &err) != ERR_OK;
 	bool contested = !failed && a.present && p->rivals.rounds_left > 0 &&
 			 order->present == VIP_CONTESTED;
@@ -191,11 +200,13 @@ int main(void)
 	static struct program p;
 	struct err err = ERR_INIT;
 	p.rivals.fd = -1;
+	log_open("pgregent-vip: ", 2, LOG_INFO);
 	loop_init(&p.loop);
 	bool ok = loop_fd_set(&p.loop, WORKER_FD, POLLIN, on_order, &p, &err) == ERR_OK &&
 		  loop_run(&p.loop, &err) == ERR_OK;
 	if (!ok)
 		fprintf(stderr, "pgregent-vip, which only pgregent starts: %s\n", err.text);
+	wake_done(&p.waker);
 	loop_done(&p.loop);
 	return !ok;
 }

@@ -4,16 +4,18 @@ import itertools
 import os
 import re
 import shutil
+import signal
 import subprocess
 import threading
 import time
 
 import psycopg2
 
-from basics.util import wait_until
-from namespaces.machines import PASSWORD, STATE, Machine
+from basics.util import descendants, wait_until
+from namespaces.machines import PASSWORD, STATE, Machine, wait_cluster
 
 VIP = "10.78.0.100"
+BOUND = 120
 
 
 def install_authorities(m: Machine) -> None:
@@ -28,6 +30,31 @@ def holders(machines: list[Machine], address: str = VIP) -> list[Machine]:
 
 def wait_holder(machines: list[Machine], holder: Machine, address: str = VIP, bound: float = 40) -> None:
     wait_until(lambda: holders(machines, address) == [holder], bound, lambda: f"{holder.name} alone has {address}", every=0.2)
+
+
+def wait_other_holder(machines: list[Machine], former: Machine, address: str = VIP) -> Machine:
+    return wait_until(lambda: (now := holders(machines, address)) and former not in now and now[0], BOUND, "another holder", every=0.2)
+
+
+def kill_program(m: Machine, name: str) -> None:
+    killed = 0
+    for pid in descendants(m.agent.pid):
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError), open(f"/proc/{pid}/comm") as comm:
+            if comm.read() == name + "\n":
+                os.kill(pid, signal.SIGKILL)
+                killed += 1
+    assert killed, f"no {name} runs on {m.name}"
+
+
+def break_pooler(m: Machine) -> None:
+    m.ok("mount", "--bind", "/usr/bin/false", shutil.which("pgbouncer") or "/usr/sbin/pgbouncer")
+    kill_program(m, "pgbouncer")
+
+
+def switch_over(machines: list[Machine], to: Machine) -> None:
+    wait_cluster(machines, "Quorum Standby", BOUND)
+    command = ("pgregentctl", "switchover", "--candidate", to.name, "--force")
+    wait_until(lambda: "Successfully" in to.run(*command).stdout, BOUND, "a switchover", every=2)
 
 
 class AddressLog:
