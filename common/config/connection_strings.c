@@ -9,6 +9,11 @@
 #define SESSION_NOTE                                                                               \
 	"A database that ends in " CONNECTION_SESSION_SUFFIX                                       \
 	" is a session through the pooler, and cannot serve logical replication."
+/* No URL can set the times of tcpKeepAlive, and socketTimeout would end a long migration. */
+#define JDBC_DIRECT_NOTE                                                                           \
+	"Without --timeout, the string direct has no socketTimeout, and waits two hours for a "    \
+	"lost machine. To make that 65 s, run this on the client's machine: "                      \
+	"sysctl -w net.ipv4.tcp_keepalive_time=20 net.ipv4.tcp_keepalive_intvl=5"
 
 static const struct driver {
 	const char *name;
@@ -26,7 +31,8 @@ static const struct driver {
 		FINDS_LEADER },
 	{ "jdbc", connection_for_jdbc, true,
 		"socketTimeout (in seconds) ends the wait for a lost machine, and also a statement "
-		"that returns nothing for so long. With TLS the error can take twice as long.",
+		"that returns nothing for so long. With TLS the error can take twice as "
+		"long. " JDBC_DIRECT_NOTE,
 		FINDS_LEADER },
 	{ "pgx", connection_for_pgx, true,
 		"For version 5. The string has no limit: give each query a context with a "
@@ -43,15 +49,18 @@ static const struct driver {
 		"This driver takes one host, so it needs a virtual IP or a balancer's name. "
 		"query_timeout (in milliseconds) ends the wait for a lost machine, and also for a "
 		"statement that takes so long; discard a client after that error. Also set the "
-		"option connectionTimeoutMillis to 2000. Put the password into PGPASSWORD or into "
-		"the string. " SESSION_NOTE,
+		"options connectionTimeoutMillis: 2000, keepAlive: true and "
+		"keepAliveInitialDelayMillis: 55000; without the last two, direct can wait for "
+		"ever. Put the password into PGPASSWORD or into the string. " SESSION_NOTE,
 		TAKES_ONE_HOST },
 	{ "psycopg", connection_for_psycopg, true,
 		"For psycopg 3. Give a ConnectionPool the same options as kwargs.", FINDS_LEADER },
 	{ "asyncpg", connection_for_asyncpg, true,
-		"asyncpg.connect() takes the same arguments, without min_size. command_timeout (in "
-		"seconds) ends the wait for a lost machine, and also a statement that takes so "
-		"long. A string with target_session_attrs needs asyncpg 0.28. " SESSION_NOTE,
+		"Import asyncio, socket and asyncpg. init turns keepalives on. asyncpg.connect() "
+		"takes the same arguments, without min_size; await init on its result. "
+		"command_timeout (in seconds) ends the wait for a lost machine, and also a "
+		"statement that takes so long. A string with target_session_attrs needs asyncpg "
+		"0.28. " SESSION_NOTE,
 		TAKES_ANY_OF_LIST },
 	{ "sqlalchemy", connection_for_sqlalchemy, true,
 		"For create_engine(URL, pool_pre_ping=True). Give Alembic the string direct; in "
@@ -70,7 +79,7 @@ static const struct driver {
 	{ "hikaricp", connection_for_jdbc, true,
 		"For jdbcUrl, or spring.datasource.url. Give Flyway or Liquibase the string "
 		"direct. socketTimeout (in seconds) ends the wait for a lost machine, and also a "
-		"statement that returns nothing for so long.",
+		"statement that returns nothing for so long. " JDBC_DIRECT_NOTE,
 		FINDS_LEADER },
 	{ "npgsql-datasource", connection_for_npgsql_datasource, false,
 		"An NpgsqlDataSource, for Npgsql 7 and later. Command Timeout (in seconds) ends "

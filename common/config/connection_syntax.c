@@ -16,6 +16,8 @@
 #define CONNECT_EACH_POOLER_S 3
 /* JDBC's connectTimeout covers neither TLS nor the login. */
 #define CONNECT_TCP_S 1
+/* Linux's default, which some drivers cannot change. */
+#define KEEPALIVE_PROBES 9
 
 /* JDBC compares the host with the certificate as text, and Java abbreviates no IPv6 address. */
 static void add_host(struct buf *out, const json_t *entry, bool for_java)
@@ -70,6 +72,20 @@ static void add_host_and_port_lists(
 static bool has_list(const struct connection_target *t)
 {
 	return json_array_size(t->hosts) > 1;
+}
+
+/* A busy server answers keepalives, so they end only the wait for a lost machine. The probes begin
+ * after keepalive_idle_s(), and the last one ends at about silence_s. */
+static int keepalive_interval_s(const struct connection_target *t)
+{
+	int interval_s = t->silence_s / (KEEPALIVE_PROBES + 4);
+	return interval_s > 0 ? interval_s : 1;
+}
+
+static int keepalive_idle_s(const struct connection_target *t)
+{
+	int idle_s = t->silence_s - KEEPALIVE_PROBES * keepalive_interval_s(t);
+	return idle_s > 0 ? idle_s : 1;
 }
 
 /* NULL: the pooler chooses the server. */
@@ -169,6 +185,8 @@ static void add_npgsql(struct buf *out, const struct connection_target *t, bool 
 			!chooses_server ? ""
 			: t->reads	? ";Target Session Attributes=prefer-standby"
 					: ";Target Session Attributes=primary");
+	buf_addf(out, ";Tcp Keepalive Time=%d;Tcp Keepalive Interval=%d", keepalive_idle_s(t),
+		keepalive_interval_s(t));
 	buf_addf(out, ";Timeout=%d;Keepalive=1;Command Timeout=%d%s", CONNECT_S, t->statement_s,
 		t->verifies ? ";SSL Mode=VerifyFull;Root Certificate=" CONNECTION_CA_FILE : "");
 }
@@ -238,6 +256,20 @@ void connection_for_psycopg(struct buf *out, const struct connection_target *t)
 	buf_addf(out, "\"%s)", t->shares_session ? ", prepare_threshold=None" : "");
 }
 
+/* The driver has no option for keepalives, and without them it waits for ever: also after
+ * command_timeout, when a pool takes the connection back. init must return an awaitable. On macOS,
+ * Python has no name for the idle time, which is option 16 there. */
+static void add_asyncpg_keepalives(struct buf *out, const struct connection_target *t)
+{
+	buf_addf(out,
+		", init=lambda c: asyncio.sleep(0, "
+		"[c._transport.get_extra_info(\"socket\").setsockopt(*o) for o in ("
+		"(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1), "
+		"(socket.IPPROTO_TCP, getattr(socket, \"TCP_KEEPIDLE\", 16), %d), "
+		"(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, %d))])",
+		keepalive_idle_s(t), keepalive_interval_s(t));
+}
+
 /* The driver sends each parameter that it does not know to the server, which refuses it. Before
  * version 0.28 that includes target_session_attrs. Python's own parser refuses a list of IPv6
  * addresses in the usual place. A comma in the role's name breaks the driver's SCRAM message. */
@@ -260,6 +292,7 @@ void connection_for_asyncpg(struct buf *out, const struct connection_target *t)
 	buf_addf(out, "\", min_size=1%s", t->shares_session ? ", statement_cache_size=0" : "");
 	if (t->statement_s != 0)
 		buf_addf(out, ", command_timeout=%d", t->statement_s);
+	add_asyncpg_keepalives(out, t);
 	buf_adds(out, ")");
 }
 

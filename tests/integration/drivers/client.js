@@ -6,7 +6,7 @@ const PAUSE_MS = 50;
 
 async function main(connectionString, n) {
   for (;;) {
-    const client = new Client({ connectionString, connectionTimeoutMillis: 2000 });
+    const client = new Client({ connectionString, connectionTimeoutMillis: 2000, keepAlive: true, keepAliveInitialDelayMillis: 55000 });
     // Without a listener, an error between two queries ends the process. The next query fails instead.
     client.on('error', () => {});
     try {

@@ -1,6 +1,7 @@
 """An application on psycopg 3, asyncpg, SQLAlchemy or Django. lib/features/frameworks.py describes the arguments and the output."""
 import asyncio
 import itertools
+import socket
 import sys
 import time
 
@@ -34,7 +35,7 @@ def asyncpg_app(text):
 
     async def pool():
         if not pools:
-            pools.append(await eval(text, {"asyncpg": asyncpg}))
+            pools.append(await eval(text, {"asyncpg": asyncpg, "asyncio": asyncio, "socket": socket}))
         return pools[0]
 
     async def transaction(n):
