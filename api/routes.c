@@ -47,6 +47,7 @@ static const struct route table[] = {
 	REPORT("pgregent/status", API_REPORT_STATUS),
 	REPORT("pgregent/member", API_REPORT_MEMBER),
 	REPORT("pgregent/events", API_REPORT_EVENTS),
+	SAFE("pgregent/pooler", ROUTE_POOLER),
 	SAFE("pgregent/stream", ROUTE_STREAM),
 	LOGIN("GET", "pgregent/login", ROUTE_LOGIN),
 	LOGIN("POST", "pgregent/login", ROUTE_LOGIN),

@@ -12,6 +12,7 @@ enum route_kind {
 	ROUTE_HEALTH = 0, /* evaluated on the whole path */
 	ROUTE_LIVENESS,
 	ROUTE_READINESS,
+	ROUTE_POOLER,
 	ROUTE_PATRONI,
 	ROUTE_METRICS,
 	ROUTE_CLUSTER,

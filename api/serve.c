@@ -203,6 +203,15 @@ static void serve_liveness(struct request *r)
 	reply_line(r, health_liveness(&f));
 }
 
+/* A port that is paused for a switchover still leads to the leader, and holds its clients. */
+static void serve_pooler(struct request *r)
+{
+	const json_t *port = json_path(view_doc(&r->api->view, DOC_MEMBER), "pooler.write");
+	bool serves = json_path_str(port, "leads_to") != NULL &&
+		      !str_eq(json_path_str(port, "state"), "down");
+	reply_line(r, serves ? 200 : 503);
+}
+
 static void serve_refused(struct request *r)
 {
 	const char *text = r->refused.text;
@@ -223,6 +232,7 @@ void serve_request(struct request *r)
 	bool hidden = r->route->local_only && !r->listener->local;
 	switch (hidden ? ROUTE_UNSUPPORTED : r->route->kind) {
 	case ROUTE_LIVENESS: serve_liveness(r); break;
+	case ROUTE_POOLER: serve_pooler(r); break;
 	case ROUTE_HEALTH:
 		if (!static_file_redirect_browser(r))
 			serve_health(r);

@@ -89,6 +89,8 @@ static const struct opt connect_opts[] = { GROUP,
 		"Print only the string for this use, default application" },
 	{ 0, "timeout", NULL, true, NULL,
 		"How long a client waits for a server that does not respond, default 65s" },
+	{ 0, "proxy", NULL, true, NULL,
+		"Lead through the HAProxy of generate haproxy at this host" },
 	{ 'f', "format", NULL, true, "text|json", "Output format" }, HELP, END };
 static const struct opt show_opts[] = { GROUP, JSON_FORMAT, HELP, END };
 static const struct opt pause_opts[] = { GROUP, WAIT, HELP, END };
@@ -152,6 +154,8 @@ static const struct opt create_app_opts[] = { { 'd', "database", NULL, true, NUL
 						      "Name of the database, by default NAME" },
 	{ 0, "new-password", NULL, false, NULL, "Replace the password of the existing role" },
 	{ 0, "driver", NULL, true, CONNECTION_DRIVERS, "Print the strings of this driver" },
+	{ 0, "proxy", NULL, true, NULL,
+		"Lead through the HAProxy of generate haproxy at this host" },
 	JSON_FORMAT, HELP, END };
 static const struct opt demote_opts[] = { GROUP, FORCE,
 	{ 0, "host", NULL, true, NULL, "Address of the remote node" },
@@ -200,6 +204,8 @@ static const struct opt ui_opts[] = { JSON_FORMAT,
 static const struct opt generate_opts[] = { GROUP,
 	{ 0, "ca-file", NULL, true, NULL,
 		"Where that program will find the output of generate ca" },
+	{ 0, "bind", NULL, true, NULL,
+		"The IP address at which HAProxy accepts clients, default all of IPv4" },
 	HELP, END };
 static const struct opt health_opts[] = { JSON_FORMAT, HELP, END };
 static const struct opt why_opts[] = { GROUP, JSON_FORMAT,

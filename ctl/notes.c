@@ -100,7 +100,8 @@ static const struct {
 	{ "generate",
 		"  prometheus   prometheus.yml, with the present members as targets\n"
 		"  alerts       pgregent-alerts.yml, the alerting rules that it names\n"
-		"  haproxy      haproxy.cfg: port 5000 for the primary, 5001 for the replicas\n"
+		"  haproxy      haproxy.cfg: port 5000 for the primary, 5001 for the replicas;\n"
+		"               5002 and 5003 for the pooler. connect --proxy prints its strings\n"
 		"  ca           CLUSTER-ca.crt, with which both verify a REST API that has TLS\n"
 		"Repeat the command after a node has joined or left." },
 	{ "history", "Shows when each leader was promoted, which leader it replaced, and why." },

@@ -11,7 +11,7 @@ case ${1:-} in
 --demo) packages=("${build[@]}" "${demo[@]}") ;;
 --web) packages=(ansible-core python3-apt openssh-server apt-utils gnupg
 	python3-psycopg python3-asyncpg python3-sqlalchemy python3-alembic python3-django ruby-activerecord ruby-pg libhikaricp-java
-	chromium chromium-driver python3-selenium python3-jsonschema pg-activity fonts-dejavu-core prometheus locales postgresql-15-cron postgresql-15-wal2json) ;;
+	chromium chromium-driver python3-selenium python3-jsonschema pg-activity fonts-dejavu-core prometheus haproxy locales postgresql-15-cron postgresql-15-wal2json) ;;
 "")
 	packages=("${build[@]}" "${demo[@]}" libcmocka-dev libfuse3-dev pgbackrest
 		etcd-client python3 python3-pytest python3-pytest-xdist python3-psycopg2

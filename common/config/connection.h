@@ -13,6 +13,11 @@
 #define CONNECTION_CA_FILE	  "postgres-ca.crt"
 #define CONNECTION_SESSION_SUFFIX ".session"
 #define CONNECTION_DATABASE_BYTES 64
+/* The ports of the HAProxy that pgregentctl generate configures. */
+#define CONNECTION_PROXY_WRITES	       5000
+#define CONNECTION_PROXY_READS	       5001
+#define CONNECTION_PROXY_POOLER_WRITES 5002
+#define CONNECTION_PROXY_POOLER_READS  5003
 /* The values of --driver. */
 #define CONNECTION_DRIVERS                                                                         \
 	"libpq|jdbc|pgx|npgsql|node-postgres|psycopg|asyncpg|sqlalchemy|django|rails|hikaricp|"    \
@@ -41,6 +46,10 @@ json_t *connection_describe(const json_t *tree, const struct cluster *c);
 /* The name under which the pooler's write port serves a database in session pooling: NAME.session.
  * A name that is too long for that, or needs quotes, is shortened and gets a hash. */
 void connection_session_database(const char *database, char out[static CONNECTION_DATABASE_BYTES]);
+
+/* connection_proxy.c. Leads the endpoints of such an object to the HAProxy at host, and adds
+ * "proxy". Its strings must then be set again. */
+void connection_use_proxy(json_t *connection, const char *host);
 
 /* connection_strings.c. Replaces "strings" and "timeout_s" in such an object. False: it has no
  * endpoints, because a member of release 0.3.0 has reported it. */

@@ -5,6 +5,7 @@
 #include <unistd.h>
 
 #include "common/config/connection.h"
+#include "common/config/load/shared.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
 #include "ctl/explain/gather.h"
@@ -66,7 +67,7 @@ static const char *one_host_advice(const json_t *connection, const char *use)
 		return "Use the string for the application, or the pooler's read port at a virtual "
 		       "IP.";
 	if (json_path_str(connection, "vip") == NULL)
-		return "It needs a virtual IP, or the name of a load balancer.";
+		return "It needs a virtual IP, the name of a load balancer, or --proxy.";
 	return json_path_str(connection, "ca_file") != NULL
 		       ? "It needs a virtual IP that follows the leader: pgregent set "
 			 "vip.follows=leader. A switchover then disconnects its clients."
@@ -172,10 +173,13 @@ static void print_how_to_use(const json_t *connection)
 {
 	const char *name = json_path_str(connection, "host_name");
 	const char *vip = json_path_str(connection, "vip");
+	bool has_proxy = json_path_str(connection, "proxy") != NULL;
 	AUTO(buf) text = BUF_INIT(LIMIT_PATH);
-	buf_adds(&text, "Replace USER and the database postgres, and give the password separately. "
-			"Print the strings again after a node has joined or left.");
-	if (name != NULL)
+	buf_addf(&text,
+		"Replace USER and the database postgres, and give the password separately. "
+		"%s after a node has joined or left.",
+		has_proxy ? "Repeat pgregentctl generate haproxy" : "Print the strings again");
+	if (name != NULL && !has_proxy)
 		buf_addf(&text, " The name %s must resolve to %s.", name,
 			vip != NULL ? vip : "a load balancer or to the nodes");
 	print_paragraph(0, &text);
@@ -237,6 +241,16 @@ json_t *connect_describe(struct ctl *c, const char *scope)
 	return json_incref(connection_of(status));
 }
 
+const char *connect_proxy_option(const struct args *a)
+{
+	const char *host = args_value(a, "proxy");
+	if (host != NULL && (host[0] == '*' || !shared_is_host_name(host)))
+		fail_usage("Invalid value for '--proxy': '%s' is not a host name or an IP address "
+			   "without a port, such as 127.0.0.1.",
+			host);
+	return host;
+}
+
 void cmd_connect(struct ctl *c, const struct args *a)
 {
 	const char *driver = args_value(a, "driver"), *use = args_value(a, "for");
@@ -244,11 +258,14 @@ void cmd_connect(struct ctl *c, const struct args *a)
 	const struct connection_options options = { .timeout_s = (int)option_seconds(
 							    a, "timeout", CONNECTION_TIMEOUT_MAX_S),
 		.only_basic_drivers = driver == NULL && !json };
+	const char *proxy = connect_proxy_option(a);
 	json_auto_t *connection = connect_describe(c, source_scope_of(c, a));
+	if (proxy != NULL)
+		connection_use_proxy(connection, proxy);
 	if (!connection_set_strings(connection, &options)) {
-		if (options.timeout_s != 0 || use != NULL)
-			fail("--timeout and --for need a member that runs this release. Run: "
-			     "pgregentctl upgrade");
+		if (options.timeout_s != 0 || use != NULL || proxy != NULL)
+			fail("--timeout, --for and --proxy need a member that runs this release. "
+			     "Run: pgregentctl upgrade");
 		fprintf(stderr,
 			"The members run pgregent 0.3.0, whose strings can end a statement or "
 			"a COPY after a few seconds. Run: pgregentctl upgrade\n");

@@ -1,5 +1,6 @@
 /* generate: prints configurations for Prometheus and HAProxy with the present members of a
  * cluster, and the files that they name. It changes nothing. Part of pgregentctl. */
+#include <arpa/inet.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -96,10 +97,9 @@ static void warn_omitted(const char *name, const char *reason)
 }
 
 /* A node that is down has no member key, so its ports are not known. */
-static void warn_of_absent(struct ctl *c, const struct view *v)
+static void warn_of_absent(const json_t *status, const struct view *v)
 {
 	static const char reason[] = "its agent is not registered in the DCS";
-	json_auto_t *status = gather_status(c, v->scope);
 	bool has_registry = false;
 	size_t i;
 	json_t *row;
@@ -131,7 +131,7 @@ static bool read_target(const json_t *member, struct target *out, bool *out_tls)
 	if (!*out_tls && !str_starts(url, "http://"))
 		return false;
 	url = strstr(url, "://") + 3;
-	out->port = (int)json_path_int(member, "port");
+	out->ports[TARGET_POSTGRES] = (int)json_path_int(member, "port");
 	return str_copy_n(address, sizeof(address), url, strcspn(url, "/?#")) &&
 	       local_split_address(address, *out_tls ? 443 : 80, out->api_host,
 		       sizeof(out->api_host), &out->api_port) &&
@@ -152,8 +152,35 @@ static void name_target(struct targets *t, const char *member)
 		put_format(row->name, sizeof(row->name), "%s:%u", plain, t->count + 1);
 }
 
+static void read_pooler_ports(const json_t *status, const char *name, struct target *out)
+{
+	size_t i;
+	json_t *report;
+	json_array_foreach(json_object_get(status, "members"), i, report)
+	{
+		int64_t write_port = json_path_int(report, "pooler.write.port");
+		int64_t read_port = json_path_int(report, "pooler.read.port");
+		if (!str_eq(member_str(report, "name"), name) || !is_address(out->host, write_port))
+			continue;
+		out->ports[TARGET_POOLER_WRITE] = (int)write_port;
+		out->ports[TARGET_POOLER_READ] =
+			is_address(out->host, read_port) ? (int)read_port : 0;
+	}
+}
+
+static void warn_of_absent_poolers(const json_t *config, const struct targets *t)
+{
+	for (unsigned i = 0; json_path(config, "pooler.listen") != NULL && i < t->count; i++) {
+		if (t->rows[i].ports[TARGET_POOLER_WRITE] == 0)
+			fprintf(stderr,
+				"Warning: the pooler of %s is omitted, because its agent reports "
+				"none. Repeat this command when it runs\n",
+				t->rows[i].name);
+	}
+}
+
 /* Returns whether their REST API uses TLS. */
-static bool read_targets(const struct view *v, struct targets *t)
+static bool read_targets(const json_t *status, const struct view *v, struct targets *t)
 {
 	unsigned with_tls = 0;
 	size_t i;
@@ -167,6 +194,7 @@ static bool read_targets(const struct view *v, struct targets *t)
 			continue;
 		}
 		name_target(t, member_str(member, "name"));
+		read_pooler_ports(status, member_str(member, "name"), &t->rows[t->count]);
 		with_tls += tls;
 		t->count++;
 	}
@@ -183,7 +211,8 @@ static bool read_targets(const struct view *v, struct targets *t)
 
 static void check_arguments(const struct args *a, const char *what)
 {
-	const char *ca_file = args_value(a, "ca-file");
+	const char *ca_file = args_value(a, "ca-file"), *bind = args_value(a, "bind");
+	struct in6_addr ip;
 	if (!str_in_list(what, "prometheus|alerts|haproxy|ca", '|'))
 		fail_usage("Missing or invalid argument: prometheus, alerts, haproxy or ca is "
 			   "allowed.");
@@ -194,6 +223,13 @@ static void check_arguments(const struct args *a, const char *what)
 		fail_usage("Invalid value for '--ca-file': '%s' is not a path on one line without "
 			   "single quotes.",
 			ca_file);
+	if (bind != NULL && !str_eq(what, "haproxy"))
+		fail_usage("Option '--bind' is not for generate %s.", what);
+	if (bind != NULL && inet_pton(AF_INET, bind, &ip) != 1 &&
+		inet_pton(AF_INET6, bind, &ip) != 1)
+		fail_usage(
+			"Invalid value for '--bind': '%s' is not an IP address, such as 127.0.0.1.",
+			bind);
 }
 
 void cmd_generate(struct ctl *c, const struct args *a)
@@ -218,9 +254,13 @@ void cmd_generate(struct ctl *c, const struct args *a)
 	t.scope = v.scope;
 	t.ca_file = args_value(a, "ca-file");
 	copy_plain(t.file_stem, v.scope);
-	if (read_targets(&v, &t))
+	t.bind_address = args_value(a, "bind");
+	json_auto_t *status = gather_status(c, v.scope);
+	if (read_targets(status, &v, &t))
 		choose_check(c, config, &t);
-	warn_of_absent(c, &v);
+	warn_of_absent(status, &v);
+	if (str_eq(what, "haproxy"))
+		warn_of_absent_poolers(config, &t);
 	printf("# From pgregentctl generate %s, for the cluster %s. Repeat that command after a "
 	       "node "
 	       "has joined or left.\n",

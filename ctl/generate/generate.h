@@ -2,11 +2,14 @@
 #pragma once
 #include "ctl/ctl.h"
 
+enum target_port { TARGET_POSTGRES, TARGET_POOLER_WRITE, TARGET_POOLER_READ, TARGET_PORTS };
+
 /* Names and hosts come from the DCS. These have no character that a configuration must quote. */
 struct target {
 	char name[LIMIT_NAME + 16]; /* unique */
 	char host[LIMIT_URL], api_host[LIMIT_URL];
-	int port, api_port;
+	int ports[TARGET_PORTS]; /* at host; 0 = none */
+	int api_port;
 };
 
 enum server_check {
@@ -22,9 +25,10 @@ struct targets {
 	struct target rows[LIMIT_MEMBERS];
 	unsigned count;
 	enum server_check check;
-	const char *server_name; /* what all certificates name; NULL = each its own host */
-	const char *ca_file;	 /* --ca-file; NULL = the program's usual place */
-	bool client_certificate; /* restapi.verify_client is required */
+	const char *server_name;  /* what all certificates name; NULL = each its own host */
+	const char *ca_file;	  /* --ca-file; NULL = the program's usual place */
+	const char *bind_address; /* --bind; NULL = all of IPv4 */
+	bool client_certificate;  /* restapi.verify_client is required */
 };
 
 void generate_prometheus(const struct targets *t);

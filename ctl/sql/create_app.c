@@ -214,16 +214,18 @@ static json_t *read_authority(const struct login *l)
 }
 
 /* Members of release 0.3.0 report no addresses, so this node's configuration supplies them. */
-static void fill_strings(
-	json_t **connection, const struct view *v, const struct login *l, const struct app *app)
+static void fill_strings(json_t **connection, const struct view *v, const struct login *l,
+	const struct app *app, const char *proxy)
 {
 	const struct connection_options options = {
 		.user = app->role, .password = app->password, .database = app->database
 	};
-	if (connection_set_strings(*connection, &options))
-		return;
-	json_decref(*connection);
-	*connection = connection_describe(l->tree, v->c);
+	if (json_object_get(*connection, "endpoints") == NULL) {
+		json_decref(*connection);
+		*connection = connection_describe(l->tree, v->c);
+	}
+	if (proxy != NULL)
+		connection_use_proxy(*connection, proxy);
 	connection_set_strings(*connection, &options);
 }
 
@@ -273,6 +275,7 @@ void cmd_create_app(struct ctl *c, const struct args *a)
 	check_name("role", r.app.role);
 	check_name("database", r.app.database);
 	check_pooler_can_serve(r.app.database);
+	const char *proxy = connect_proxy_option(a);
 	const char *scope = source_scope(c, a->word_count > 1 ? a->words[1] : NULL);
 	source_read(c, scope, &v);
 	groups_refuse(&v, "create-app");
@@ -288,7 +291,7 @@ void cmd_create_app(struct ctl *c, const struct args *a)
 		set_password(&r);
 	if (r.sets_password || r.creates_database)
 		app_probe_await(&v, &login, &r.app);
-	fill_strings(&connection, &v, &login, &r.app);
+	fill_strings(&connection, &v, &login, &r.app, proxy);
 	if (str_eq(args_value(a, "format"), "json"))
 		print_json(&r, connection, authority);
 	else

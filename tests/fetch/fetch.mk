@@ -24,6 +24,7 @@ DEBS_pg17 := trixie postgresql-17 postgresql-client-17
 DEBS_pg18 := forky postgresql-18 postgresql-client-18
 DEBS_pg19 := experimental postgresql-19 postgresql-client-19
 DEBS_pgbouncer := sid pgbouncer
+DEBS_haproxy := trixie haproxy
 DEBS_pgbackrest := trixie pgbackrest
 DEBS_pgbackrest-newest := sid pgbackrest
 DEBS_etcd35 := trixie etcd-server etcd-client
@@ -51,6 +52,8 @@ integration-debs-full: $(DEBS)/pgbackrest.ready $(DEBS)/pgbackrest-newest.ready 
 $(DEBS)/seaweedfs.ready: tests/fetch/conda-seaweedfs.sh
 	@tests/fetch/conda-seaweedfs.sh $(DEBS)/seaweedfs
 	@[ -e $(DEBS)/seaweedfs.unavailable ] || touch $@
+# The generated configuration must also work in Debian 13's HAProxy.
+integration-debs-full: $(DEBS)/haproxy.ready
 # The drivers whose connection strings are tested.
 integration-debs-full: $(DEBS)/drivers.ready
 $(DEBS)/drivers.ready: tests/fetch/build-clients.sh tests/integration/drivers/Client.java tests/integration/drivers/client.go

@@ -92,6 +92,7 @@ def check_files(ctl, work):
     """Both programs accept the files, and each reaches the members with them."""
     members, ports = ctl.cluster.members, {port: free_port() for port in (5000, 5001, 7000, 9090)}
     haproxy = ctl.ok("generate", "haproxy", "--ca-file", work + "/it-ca.crt").replace("\tuser haproxy\n\tgroup haproxy\n", "")
+    haproxy = haproxy.replace("abns@pgregent-it", f"abns@pgregent-{ports[7000]}")
     for port in (5000, 5001, 7000):
         haproxy = haproxy.replace(f"bind :{port}\n", f"bind 127.0.0.1:{port}\n").replace(f"1:{port}\n", f"1:{ports[port]}\n")
     for name, text in (("haproxy.cfg", haproxy), ("prometheus.yml", ctl.ok("generate", "prometheus")),
@@ -106,7 +107,7 @@ def check_files(ctl, work):
 
     def passed():
         rows = subprocess.run(["curl", "-s", "--noproxy", "*", statistics], capture_output=True, text=True, timeout=30).stdout.splitlines()
-        return {tuple(row.split(",")[:2]) for row in rows if ",L7OK," in row}
+        return {tuple(row.split(",")[:2]) for row in rows if "L7OK," in row and not row.startswith("it-is-primary")}
     try:
         leader = settled(ctl.cluster)
         wanted = {("it-writes" if m is leader else "it-reads", m.name) for m in members}
@@ -122,7 +123,8 @@ def test_generated_files_of_another_cluster(cluster, work, pki):  # noqa: F811
     with open(CONF + "/prometheus/alerts.yml") as f:
         assert ctl.ok("generate", "alerts") == f.read()
     assert b"need no certificate authority" in ctl.run("generate", "ca").stderr
-    assert [ctl.run("generate", *words).returncode for words in ((), ("nginx",), ("haproxy", "--ca-file", "a'b"))] == [2] * 3
+    assert [ctl.run("generate", *words).returncode for words in ((), ("nginx",), ("haproxy", "--ca-file", "a'b"), ("haproxy", "--bind", "a b"),
+                                                                     ("prometheus", "--bind", "::1"))] == [2] * 5
 
     unused = free_port()
     cluster.store.put("members/" + ODD_NAME, json.dumps({"api_url": f"http://[::1]:{unused}/patroni",

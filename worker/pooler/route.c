@@ -181,11 +181,20 @@ static bool server_of(const struct member *m, struct pool_server *out)
 	       out->port[0] != '\0' && out->port[strspn(out->port, "0123456789")] == '\0';
 }
 
+/* The health check of the write port reads the member's report, which only a cycle writes. */
+static void report_change(const struct pool *pool)
+{
+	if (pool->kind == POOL_WRITE)
+		turn_want(pool->pooler->g, "pooler");
+}
+
 static void set_unusable(struct pool *pool, const char *why)
 {
 	struct route *r = &pool->route;
-	if (r->usable)
+	if (r->usable) {
 		r->eager_ms = clock_boot_ms() + EAGER_FOR_MS;
+		report_change(pool);
+	}
 	r->known = true;
 	r->usable = false;
 	utf8_copy(r->why_not, sizeof(r->why_not), why);
@@ -262,6 +271,8 @@ static void passed(struct pool *pool, int64_t started_us)
 	r->checked.started_us = started_us;
 	bool changed = !r->usable || !same_server(&r->server, &r->checked) ||
 		       r->server.started_us != started_us;
+	if (!r->usable)
+		report_change(pool);
 	r->server = r->checked;
 	r->known = r->usable = true;
 	r->why_not[0] = '\0';

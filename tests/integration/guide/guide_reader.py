@@ -89,7 +89,7 @@ class Reader:
             assert shown[0] in self.real_times, f"no output so far shows the time {shown[0]}"
             return self.real_times[shown[0]]
         text = re.sub(TIME, real_time, re.sub(r"(postgresql://\S*)\.\.\.", whole_string, text))
-        return re.sub(r"\b[A-Z]+(?=@|$)", lambda word: self.secrets.get(word[0], word[0]), text)
+        return re.sub(r"\b[A-Z]+(?=@|$| psql )", lambda word: self.secrets.get(word[0], word[0]), text)
 
     def without_secrets(self, lines: list[str]) -> list[str]:
         text = "\n".join(lines)

@@ -24,7 +24,7 @@ CHAT = "chat.example.org"
 ALIASES = {"db.example.org": NETWORK + ".10", "old.example.org": f"{NETWORK}.{MACHINES['other']}", CHAT: OWN_ADDRESS}
 POSTGRESQL = "/usr/lib/postgresql/15"
 # Debian starts these with their packages.
-SERVICES = {"etcd-server": "etcd", "pgbouncer": "pgbouncer", "prometheus": "prometheus"}
+SERVICES = {"etcd-server": "etcd", "haproxy": "haproxy", "pgbouncer": "pgbouncer", "prometheus": "prometheus"}
 WRITER = r"""echo 'SELECT txid_current() \watch 0.5' | psql "$DATABASE_URL" -At -v ON_ERROR_STOP=1 >>writer.log 2>&1"""
 # Each transaction has a new connection, with the strings that were deployed last.
 CONNECTING_WRITER = """while . ./deployed.sh && psql "$DATABASE_URL" -Atc 'SELECT txid_current()' >>writer.log 2>&1; do sleep 0.2; done"""

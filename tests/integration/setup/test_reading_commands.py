@@ -27,7 +27,7 @@ READS = {
     "pgregentctl doctor --format EACH --group 0": "PgBouncer|node1|findings",
     "pgregentctl ui --format EACH --duration 5min": "https://.*#login=",
     "pgregentctl connect --format EACH --timeout 2min --group 0": NAME, "pgregentctl connect --driver EACH": NAME,
-    "pgregentctl connect --for EACH": "postgresql://",
+    "pgregentctl connect --for EACH": "postgresql://", "pgregentctl connect --proxy 127.0.0.1": "@127.0.0.1:5002/",
     "pgregentctl query --command 'SELECT 6 * 7 AS n' --format json --group 0": '"n": 42',
     "pgregentctl query --command 'SELECT 6, 7' --role EACH --delimiter /": "6/7",
     "pgregentctl query --file /etc/recovery.sql --member node3": "True",
@@ -40,7 +40,7 @@ READS = {
     "pgregentctl restore --format EACH": 'no restore|"restore": null',
     "pgregentctl pg-upgrade --format EACH": 'no major upgrade|"upgrade": null',
     "pgregentctl generate prometheus --ca-file /etc/ca.crt --group 0": "10.78.0.3", "pgregentctl generate alerts": "alert:",
-    "pgregentctl generate haproxy": "backend|listen", "pgregentctl generate ca": "BEGIN CERTIFICATE",
+    "pgregentctl generate haproxy --bind 127.0.0.1": "bind 127.0.0.1:5002", "pgregentctl generate ca": "BEGIN CERTIFICATE",
     "pgregentctl health --format EACH": "200", "pgregentctl health readiness": "200",
     "pgregentctl report --output FILE --group 0": "scratch",
     "pgregentctl history --format EACH --group 0": "", "pgregentctl dsn --format EACH --member node2 --group 0": "10.78.0.2",
@@ -64,7 +64,7 @@ NOT_THERE = {"standby-leader"}
 NODE = "--name --address --port --rest-port --raft-port --data-dir --wal-dir --memory --bin-dir --socket-dir --user --foreground --no-start " \
        "--config --dir"
 CHANGES = {
-    "pgregentctl ui": "--logout", "pgregentctl create-app": "--database --new-password --driver --format",
+    "pgregentctl ui": "--logout", "pgregentctl create-app": "--database --new-password --driver --proxy --format",
     "pgregentctl test-notify": "--group --format",
     "pgregentctl edit-config": "--group --force --quiet --set --pg --apply --replace --add-hba --remove-hba",
     "pgregentctl restart": "--group --force --role --any --pending --pg-version --scheduled --timeout --rolling --all --allow-fewer-standbys "

@@ -28,7 +28,7 @@ static void test_routes(void **state)
 		{ "POST", "/", ROUTE_UNSUPPORTED }, { "DELETE", "/config", ROUTE_UNSUPPORTED },
 		{ "PATCH", "/config", ROUTE_ACTION }, { "BREW", "/config", ROUTE_UNSUPPORTED },
 		{ "POST", "/switchover", ROUTE_ACTION }, { "GET", "/switchover", ROUTE_HEALTH },
-		{ "get", "/", ROUTE_UNSUPPORTED } };
+		{ "get", "/", ROUTE_UNSUPPORTED }, { "GET", "/pgregent/pooler", ROUTE_POOLER } };
 	(void)state;
 	for (unsigned i = 0; i < ARRAY_LEN(rows); i++)
 		assert_int_equal(route_find(rows[i].verb, rows[i].path)->kind, rows[i].kind);

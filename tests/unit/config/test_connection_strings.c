@@ -127,6 +127,50 @@ static void limits_exceed_a_minute_unless_they_are_chosen(void **state)
 	}
 }
 
+static void keepalives_last_as_long_as_the_limit(void **state)
+{
+	static const struct {
+		int timeout_s;
+		const char *npgsql, *asyncpg;
+	} rows[] = { { 0, "Time=20;Tcp Keepalive Interval=5;", "16), 20), " },
+		{ 1, "Time=1;Tcp Keepalive Interval=1;", "16), 1), " },
+		{ CONNECTION_TIMEOUT_MAX_S, "Time=26586;Tcp Keepalive Interval=6646;",
+			"16), 26586), " } };
+	json_auto_t *c = describe("{}");
+	(void)state;
+	for (unsigned i = 0; i < ARRAY_LEN(rows); i++) {
+		assert_true(connection_set_strings(
+			c, &(struct connection_options){ .timeout_s = rows[i].timeout_s }));
+		for (unsigned k = 0; k < ARRAY_LEN(uses); k++) {
+			assert_has(string_of(c, "npgsql", uses[k]), rows[i].npgsql);
+			assert_has(string_of(c, "npgsql-datasource", uses[k]), rows[i].npgsql);
+			assert_has(string_of(c, "asyncpg", uses[k]), rows[i].asyncpg);
+		}
+	}
+}
+
+static void the_strings_for_a_proxy_name_no_node(void **state)
+{
+	static const char *const rows[][4] = {
+		{ "{}", "@[::1]:5000" WRITES, "@[::1]:5001,[::1]:5000" READS,
+			"@[::1]:5000" WRITES },
+		{ "{" POOLER "," NAME "}", "@[::1]:5002" POOLED "10&", "@[::1]:5003" POOLED,
+			"@[::1]:5000" WRITES },
+		{ "{\"pooler\":{\"listen\":6432}}", "@[::1]:5002" POOLED,
+			"@[::1]:5001,[::1]:5000" READS, "@[::1]:5000" WRITES },
+	};
+	(void)state;
+	for (unsigned i = 0; i < ARRAY_LEN(rows); i++) {
+		json_auto_t *c = describe(rows[i][0]);
+		connection_use_proxy(c, "::1");
+		assert_true(connection_set_strings(c, &(struct connection_options){ 0 }));
+		for (unsigned k = 0; k < ARRAY_LEN(uses); k++) {
+			assert_has(string_of(c, "libpq", uses[k]), rows[i][k + 1]);
+			assert_has(string_of(c, "node-postgres", uses[k]), "?host=::1&port=500");
+		}
+	}
+}
+
 static void a_login_is_escaped_for_each_driver(void **state)
 {
 	json_auto_t *c = describe("{\"vip\":{\"address\":\"fd00::10\"}}");
@@ -205,6 +249,8 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(each_use_has_hosts_that_follow_a_failover),
 		cmocka_unit_test(limits_exceed_a_minute_unless_they_are_chosen),
+		cmocka_unit_test(keepalives_last_as_long_as_the_limit),
+		cmocka_unit_test(the_strings_for_a_proxy_name_no_node),
 		cmocka_unit_test(a_login_is_escaped_for_each_driver),
 		cmocka_unit_test(a_name_that_node_postgres_would_misread_is_not_printed),
 		cmocka_unit_test(a_data_source_of_npgsql_chooses_the_server_in_code),

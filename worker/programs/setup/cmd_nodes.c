@@ -61,6 +61,11 @@ void print_connection(struct setup *s, const json_t *registry)
 		registry_data_nodes(registry) < 3 && json_object_get(tree, "vip") == NULL
 			? "; run it again when all nodes have joined"
 			: "");
+	if (json_object_get(tree, "vip") == NULL)
+		printf("Without a virtual IP, a client of this string waits a minute or more for a "
+		       "lost machine.\nA proxy on the application's machine ends that wait; see "
+		       "docs/guide/proxy.md:\n\n    pgregentctl generate haproxy --bind "
+		       "127.0.0.1\n\n");
 }
 
 /* members: NULL = etcd's list is not known. */

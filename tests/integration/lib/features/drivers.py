@@ -29,9 +29,10 @@ PROGRAMS = {
 FIRST_NUMBERS = itertools.count(0, 10 ** 9)
 
 
-def printed_strings(m: Machine, timeout_s: int | None = None, use: str = "application") -> dict[str, str]:
+def printed_strings(m: Machine, timeout_s: int | None = None, use: str = "application", proxy: str | None = None) -> dict[str, str]:
     """For each driver of PROGRAMS that has a string for this cluster. Only USER is replaced."""
-    entries = json.loads(m.ok("pgregentctl", "connect", "--format", "json", *["--timeout", str(timeout_s)] * bool(timeout_s)))["strings"]
+    options = ["--timeout", str(timeout_s)] * bool(timeout_s) + ["--proxy", str(proxy)] * bool(proxy)
+    entries = json.loads(m.ok("pgregentctl", "connect", "--format", "json", *options))["strings"]
     assert {e["driver"] for e in entries if e["tested"]} == PROGRAMS.keys() | FRAMEWORKS
     return {e["driver"]: e[use].replace("USER", "app") for e in entries if e["driver"] in PROGRAMS and e[use]}
 
