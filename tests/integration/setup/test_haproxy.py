@@ -33,7 +33,7 @@ def start_cluster(first, *options):
     token = first.init_cluster("--fast-failover", "off", *options)
     assert "pgregentctl generate haproxy --bind 127.0.0.1" in first.printed()
     # The drivers take much CPU time, which must not cost the leader its key.
-    wait_cluster([first]).ok("pgregentctl", "edit-config", "--force", "--set", "ttl=20", "--set", "retry_timeout=8")
+    wait_cluster([first]).ok("pgregentctl", "edit-config", "--force", "--set", "ttl=30", "--set", "retry_timeout=10")
     create_application(first)
     return token
 
