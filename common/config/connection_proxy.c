@@ -3,15 +3,11 @@
 #include "common/ext/json.h"
 
 /* The nodes are not in the list, because a client that had fallen back to one would not hear of its
- * loss. fallback_port 0: none. */
-static json_t *endpoint(const char *host, bool pooled, int port, int fallback_port)
+ * loss. */
+static json_t *endpoint(const char *host, bool pooled, int port)
 {
-	json_t *hosts = json_pack("[{s:s,s:i}]", "host", host, "port", port);
-	if (fallback_port != 0)
-		json_array_append_new(
-			hosts, json_pack("{s:s,s:i}", "host", host, "port", fallback_port));
-	return json_pack(
-		"{s:o,s:b,s:b}", "hosts", hosts, "through_pooler", pooled, "one_host", true);
+	return json_pack("{s:[{s:s,s:i}],s:b,s:b}", "hosts", "host", host, "port", port,
+		"through_pooler", pooled, "one_host", true);
 }
 
 void connection_use_proxy(json_t *connection, const char *host)
@@ -22,12 +18,12 @@ void connection_use_proxy(json_t *connection, const char *host)
 	bool pooled = json_is_true(json_path(endpoints, "application.through_pooler"));
 	json_object_set_new(endpoints, "application",
 		endpoint(host, pooled,
-			pooled ? CONNECTION_PROXY_POOLER_WRITES : CONNECTION_PROXY_WRITES, 0));
+			pooled ? CONNECTION_PROXY_POOLER_WRITES : CONNECTION_PROXY_WRITES));
 	json_object_set_new(endpoints, "read",
 		json_is_true(json_path(endpoints, "read.through_pooler"))
-			? endpoint(host, true, CONNECTION_PROXY_POOLER_READS, 0)
-			: endpoint(host, false, CONNECTION_PROXY_READS, CONNECTION_PROXY_WRITES));
-	json_object_set_new(endpoints, "direct", endpoint(host, false, CONNECTION_PROXY_WRITES, 0));
+			? endpoint(host, true, CONNECTION_PROXY_POOLER_READS)
+			: endpoint(host, false, CONNECTION_PROXY_READS));
+	json_object_set_new(endpoints, "direct", endpoint(host, false, CONNECTION_PROXY_WRITES));
 	/* Any driver can use direct now, so none needs a session through the pooler. */
 	json_object_del(endpoints, "session");
 	json_object_set_new(connection, "proxy", json_string(host));

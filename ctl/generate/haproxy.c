@@ -101,7 +101,9 @@ static void print_writes(const struct targets *t)
 
 static void print_reads(const struct targets *t)
 {
-	print_listen(t, "reads", CONNECTION_PROXY_READS, "The replicas.");
+	print_listen(t, "reads", CONNECTION_PROXY_READS,
+		"The replicas, or the primary if there is none.");
+	printf("\tuse_backend %s-writes if { nbsrv(%s-reads) eq 0 }\n", t->file_stem, t->file_stem);
 	print_balancing();
 	printf("\ttimeout check 1s\n");
 	print_check(t, "OPTIONS", "/replica", "200", CHECK_PATIENTLY " " ENDS_SESSIONS);

@@ -152,12 +152,11 @@ static void keepalives_last_as_long_as_the_limit(void **state)
 static void the_strings_for_a_proxy_name_no_node(void **state)
 {
 	static const char *const rows[][4] = {
-		{ "{}", "@[::1]:5000" WRITES, "@[::1]:5001,[::1]:5000" READS,
-			"@[::1]:5000" WRITES },
+		{ "{}", "@[::1]:5000" WRITES, "@[::1]:5001" READS, "@[::1]:5000" WRITES },
 		{ "{" POOLER "," NAME "}", "@[::1]:5002" POOLED "10&", "@[::1]:5003" POOLED,
 			"@[::1]:5000" WRITES },
-		{ "{\"pooler\":{\"listen\":6432}}", "@[::1]:5002" POOLED,
-			"@[::1]:5001,[::1]:5000" READS, "@[::1]:5000" WRITES },
+		{ "{\"pooler\":{\"listen\":6432}}", "@[::1]:5002" POOLED, "@[::1]:5001" READS,
+			"@[::1]:5000" WRITES },
 	};
 	(void)state;
 	for (unsigned i = 0; i < ARRAY_LEN(rows); i++) {
