@@ -262,7 +262,7 @@ void connection_for_psycopg(struct buf *out, const struct connection_target *t)
 static void add_asyncpg_keepalives(struct buf *out, const struct connection_target *t)
 {
 	buf_addf(out,
-		", init=lambda c: asyncio.sleep(0, "
+		", init=lambda c: asyncio.to_thread(lambda: "
 		"[c._transport.get_extra_info(\"socket\").setsockopt(*o) for o in ("
 		"(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1), "
 		"(socket.IPPROTO_TCP, getattr(socket, \"TCP_KEEPIDLE\", 16), %d), "

@@ -26,10 +26,10 @@ def test_a_waiting_statement_ends_when_its_machine_is_lost(work):
     with machines_on_bridge(work, 1) as (node,):
         install_authorities(node)
         node.init_cluster("--vip", VIP)
-        wait_cluster([node]).ok("pgregentctl", "edit-config", "--force", "--set", "ttl=60", "--set", "retry_timeout=20")
+        wait_holder([node], wait_cluster([node]))
+        node.ok("pgregentctl", "edit-config", "--force", "--set", "ttl=24", "--set", "retry_timeout=10")
         create_application(node)
         node.sql(f"DROP TABLE t; {frameworks.TABLES}; GRANT ALL ON t, item TO app")
-        wait_holder([node], node)
         entries = {e["driver"]: e for e in json.loads(node.ok("pgregentctl", "connect", "--format", "json"))["strings"]}
         subprocess.run(re.search("sysctl .*", entries["jdbc"]["note"])[0].split(), check=True, timeout=30)
         strings = {driver: entries[driver]["direct"].replace("USER", "app") for driver in programs}
