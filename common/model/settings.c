@@ -90,7 +90,13 @@ const char *settings_short_lease_obstacle(const struct settings *s)
 		return "failsafe_mode is on";
 	if (s->watchdog_mode == WATCHDOG_REQUIRED)
 		return "watchdog.mode is required, and a watchdog cannot enforce so short a lease";
-	return settings_sync_mode(s) == SYNC_OFF ? "replication is asynchronous" : NULL;
+	if (settings_sync_mode(s) == SYNC_OFF)
+		return "replication is asynchronous";
+	/* A restart of the other node would end the grants and the DCS at once, and so kill the
+	 * primary. No failover could follow the loss of a voter either. */
+	return s->fast_failover_auto && s->dcs_needs_each_voter
+		       ? "the embedded etcd has fewer than three voting nodes"
+		       : NULL;
 }
 
 bool settings_take_tuning(struct settings *s, const struct lease_tuning *tuning)

@@ -50,6 +50,7 @@ struct settings {
 	bool fast_failover_observes;
 	/* With auto, settings_take_tuning() sets fast_failover_ms, `patient` and loop_wait_ms. */
 	bool fast_failover_auto, patient;
+	bool dcs_needs_each_voter;	 /* it is the embedded etcd, with fewer than three voters */
 	int64_t configured_loop_wait_ms; /* 0 = loop_wait_ms is that */
 	bool protect_commits;		 /* PostgreSQL loads the server module */
 	bool pause, pause_enforce;

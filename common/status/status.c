@@ -247,3 +247,15 @@ void status_mark_unreachable(json_t *status, const char *member, const char *rea
 	json_object_set_new(m, "unreachable", json_true());
 	json_array_append_new(json_object_get(m, "conditions"), condition);
 }
+
+int64_t status_dcs_lease_ms(const json_t *status)
+{
+	const json_t *members = json_object_get(status, "members");
+	int64_t lease_ms = json_path_int(status, "settings.ttl_ms");
+	for (size_t i = 0; i < json_array_size(members); i++) {
+		int64_t its_ms =
+			json_path_int(json_array_get(members, i), "fast_failover.dcs_lease_ms");
+		lease_ms = its_ms > lease_ms ? its_ms : lease_ms;
+	}
+	return lease_ms;
+}

@@ -29,5 +29,7 @@ void status_assess(json_t *status);
 const json_t *status_start_obstacle(const json_t *member);
 
 json_t *status_member(const json_t *status, const char *name); /* borrowed; NULL = none */
-json_t *status_time(int64_t wall_us);			       /* ISO 8601 in UTC */
-int64_t status_time_us(const json_t *time);		       /* 0 = not a time */
+/* The length of the DCS leases: ttl, or more while fast_failover: auto is in effect. */
+int64_t status_dcs_lease_ms(const json_t *status);
+json_t *status_time(int64_t wall_us);	    /* ISO 8601 in UTC */
+int64_t status_time_us(const json_t *time); /* 0 = not a time */

@@ -17,10 +17,11 @@ static bool is_event(const json_t *event, enum entry_id id)
 	return entry_named(json_path_str(event, "name")) == id;
 }
 
-/* A worker that still runs demotes the primary before the supervisor has to kill it (J2). */
-static bool is_fence(const json_t *event)
+/* A worker that still runs demotes the primary before the supervisor has to kill it (J2). Under
+ * fast_failover: auto a kill comes from the short lease, which no ttl changes. */
+static bool is_fence(const json_t *event, bool counts_kills)
 {
-	return is_event(event, EVENT_POSTGRES_FENCED) ||
+	return (counts_kills && is_event(event, EVENT_POSTGRES_FENCED)) ||
 	       (is_event(event, EVENT_DEMOTING) &&
 		       str_ends(json_path_or_empty(event, "fields.reason"), " rule=J2"));
 }
@@ -40,7 +41,7 @@ static bool changes_lease(const json_t *event)
 	return false;
 }
 
-static unsigned count_fences(const json_t *events, int64_t ttl_ms)
+static unsigned count_fences(const json_t *events, int64_t ttl_ms, bool counts_kills)
 {
 	int64_t from_us = clock_wall_us() - WINDOW_HOURS * 3600 * INT64_C(1000000);
 	unsigned count = 0;
@@ -49,7 +50,7 @@ static unsigned count_fences(const json_t *events, int64_t ttl_ms)
 		int64_t at_us = status_time_us(json_object_get(event, "time"));
 		if (changes_lease(event))
 			count = 0;
-		if (at_us < from_us || !is_fence(event))
+		if (at_us < from_us || !is_fence(event, counts_kills))
 			continue;
 		count++;
 		/* A demotion and the kill that ends it belong to the same lease. */
@@ -60,11 +61,12 @@ static unsigned count_fences(const json_t *events, int64_t ttl_ms)
 
 void doctor_check_fences(struct doctor *d)
 {
-	int64_t ttl_ms = json_path_int(d->status, "settings.ttl_ms");
+	int64_t ttl_ms = status_dcs_lease_ms(d->status);
+	bool is_patient = ttl_ms > json_path_int(d->status, "settings.ttl_ms");
 	if (ttl_ms <= 0 || ttl_ms > LIMIT_LEASE_MS)
 		return;
 	json_auto_t *events = gather_events(d->c, d->status, NULL);
-	unsigned count = count_fences(events, ttl_ms);
+	unsigned count = count_fences(events, ttl_ms, !is_patient);
 	if (count < FENCES_MIN)
 		return;
 	int64_t longer_ms = 2 * ttl_ms < LIMIT_LEASE_MS ? 2 * ttl_ms : LIMIT_LEASE_MS;
@@ -75,6 +77,7 @@ void doctor_check_fences(struct doctor *d)
 		buf_adds(&advice, "no longer ttl is allowed");
 	checks_found(d->doc, FINDING_REPEATED_FENCES, NULL,
 		"PostgreSQL was fenced, or demoted at the end of its lease, %u times in the last "
-		"%d hours with ttl %lld; %s",
-		count, WINDOW_HOURS, (long long)(ttl_ms / 1000), buf_str(&advice));
+		"%d hours with %s %lld; %s",
+		count, WINDOW_HOURS, is_patient ? "an effective ttl of" : "ttl",
+		(long long)(ttl_ms / 1000), buf_str(&advice));
 }

@@ -167,9 +167,7 @@ static void print_lease(const json_t *status, const json_t *leader)
 		return;
 	text_of_duration(json_path_int(leader, "lease_left_ms"), &text);
 	buf_adds(&text, " left of ");
-	int64_t lease_ms = json_path_int(leader, "fast_failover.dcs_lease_ms");
-	text_of_duration(
-		lease_ms != 0 ? lease_ms : json_path_int(status, "settings.ttl_ms"), &text);
+	text_of_duration(status_dcs_lease_ms(status), &text);
 	add_short_lease(leader, &text);
 	text_paragraph(COLOUR_NONE, "Lease:", INDENT, buf_str(&text));
 }

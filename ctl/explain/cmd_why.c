@@ -78,7 +78,7 @@ static bool explains_change(const json_t *event, int64_t change_us)
 /* A failover has its cause up to two ttl earlier: the leader's last renewal, and the lease. */
 static json_t *events_of_change(const json_t *status, const json_t *events, int64_t change_us)
 {
-	int64_t from_us = change_us - 2000 * json_path_int(status, "settings.ttl_ms");
+	int64_t from_us = change_us - 2000 * status_dcs_lease_ms(status);
 	json_t *out = json_array(), *event;
 	size_t index;
 	json_array_foreach(events, index, event)

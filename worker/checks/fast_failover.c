@@ -12,7 +12,8 @@ static void advise_auto(struct checks *ck)
 {
 	const struct settings *set = &ck->g->set;
 	const struct cluster *c = ck->store->c;
-	bool can_have_it = set->managed && settings_short_lease_obstacle(set) == NULL;
+	bool can_have_it = set->managed && !set->dcs_needs_each_voter &&
+			   settings_short_lease_obstacle(set) == NULL;
 	if (can_have_it && str_eq(c->leader, ck->g->welcome.name) &&
 		json_object_get(ck->g->dynamic, FAST_FAILOVER_SETTING) == NULL)
 		checks_found(ck->doc, FINDING_FAST_FAILOVER_NOT_SET, ck->g->welcome.name,

@@ -148,7 +148,7 @@ class LogicalSlot(Slot):
         drop_slot(self.site, self.name)
 
     def set_up(self) -> None:
-        """The steps of logical-slots.md for a lost slot."""
+        """The steps of docs/reference/logical-slots.md for a lost slot."""
         LogicalSlot.remove(self)
         self.subscribe(self.options)
 

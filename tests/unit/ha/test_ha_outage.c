@@ -214,6 +214,25 @@ static void test_an_unconfirmed_key_is_left_to_expire(void **state)
 	free(f);
 }
 
+static void test_the_pause_of_renewals_outlasts_a_patient_lease(void **state)
+{
+	(void)state;
+	struct fx *f = leader();
+	f->set.ttl_ms = 8000;
+	f->set.loop_wait_ms = 2000;
+	f->set.retry_timeout_ms = 3000;
+	f->set.patient = true;
+	fx_pg(f, 'R');
+	f->v.lock = LOCK_UNCERTAIN;
+	f->v.lease_until_ms = f->v.gentle_at_ms = FX_NOW - 1;
+	for (int64_t ms = 0; ms <= 3000 + PATIENT_TTL_MS; ms += 1000) {
+		f->v.now_ms = FX_NOW + ms;
+		fx_run(f);
+		assert_int_equal(f->plan.verdict, ms < 3000 ? VERDICT_HOLD : VERDICT_DROP);
+	}
+	free(f);
+}
+
 static enum demotion_next hear(struct demotion *d, uint64_t lsn, bool exited, int64_t now_ms)
 {
 	struct ha_peer p = { .answered = lsn != 0, .in_recovery = true, .position = lsn };
@@ -309,6 +328,7 @@ int main(void)
 		cmocka_unit_test(test_the_archiver_of_a_former_leader),
 		cmocka_unit_test(test_a_failover_is_obeyed_during_a_start),
 		cmocka_unit_test(test_an_unconfirmed_key_is_left_to_expire),
+		cmocka_unit_test(test_the_pause_of_renewals_outlasts_a_patient_lease),
 		cmocka_unit_test(test_when_a_demotion_releases_the_key),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);

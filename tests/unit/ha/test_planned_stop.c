@@ -156,6 +156,17 @@ static void test_only_a_live_leader_ends_the_return(void **state)
 	fx_run(f);
 	assert_int_equal(f->m.timeline.returning, RETURNING_NO);
 	free(f);
+
+	f = returned(PG_DB_SHUTDOWNED_IN_RECOVERY);
+	f->set.ttl_ms = 8000;
+	f->set.loop_wait_ms = 2000;
+	f->set.patient = true;
+	fx_leader(f, "b");
+	fx_run(f);
+	f->v.now_ms += PATIENT_TTL_MS;
+	fx_run(f);
+	assert_int_equal(f->m.timeline.returning, RETURNING_FROM_STOP);
+	free(f);
 }
 
 static void test_an_ended_key_is_released_before_any_start(void **state)

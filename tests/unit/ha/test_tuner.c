@@ -199,6 +199,11 @@ static void without_the_short_lease_the_timings_are_the_configured_ones(void **s
 	run_for(30 * HOUR_MS);
 	assert_int_equal(scene.set.fast_failover_ms, 3000);
 
+	const char *member;
+	scene.set.dcs_needs_each_voter = true;
+	assert_non_null(strstr(arming_obstacle(&scene.f, &member), "fewer than three"));
+	scene.set.dcs_needs_each_voter = false;
+
 	/* Failsafe mode counts on ttl, whatever the key says. */
 	scene.c.tuning.patient = scene.set.failsafe_mode = true;
 	settings_take_tuning(&scene.set, &scene.c.tuning);

@@ -377,6 +377,22 @@ static void a_response_from_before_the_fence_adds_no_address(void **state)
 	assert_int_equal(scene.added_ms, NEVER);
 }
 
+static void a_dcs_without_keys_may_have_had_a_patient_lease(void **state)
+{
+	(void)state;
+	for (int64_t tuning_version = 0; tuning_version <= 1; tuning_version++) {
+		begin("a", false);
+		scene.set = (struct settings){ .ttl_ms = 8000,
+			.loop_wait_ms = 1000,
+			.sync_mode = SYNC_QUORUM,
+			.fast_failover_auto = true };
+		scene.c.vip = (struct vip_key){ .version = 0 };
+		scene.c.tuning.version = tuning_version;
+		run_for(30000);
+		assert_int_equal(scene.took_ms, tuning_version == 0 ? 19450 : 7450);
+	}
+}
+
 static void a_lowered_ttl_covers_the_lifetime(void **state)
 {
 	(void)state;
@@ -413,6 +429,7 @@ int main(void)
 		cmocka_unit_test(a_response_from_before_the_fence_adds_no_address),
 		cmocka_unit_test(a_gap_in_the_answers_gives_a_new_promise_at_once),
 		cmocka_unit_test(a_replica_keeps_its_promise_and_then_rests),
+		cmocka_unit_test(a_dcs_without_keys_may_have_had_a_patient_lease),
 		cmocka_unit_test(a_lowered_ttl_covers_the_lifetime),
 		cmocka_unit_test(the_kernel_removes_the_address_in_time) };
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -144,6 +144,21 @@ static void test_only_a_missing_answer_causes_more_than_one_report(void **state)
 	assert_true(out.reports && answer_is_reported(B, 1400));
 }
 
+static void test_a_faster_pace_is_no_interruption(void **state)
+{
+	static const uint64_t peers[] = { B, C, D };
+	(void)state;
+	begin_as(LEADER);
+	exchange_set_peers(&x, peers, 3, 8000);
+	receive(DATAGRAM_ANSWER, B, lease, 1000, 1001);
+	receive(DATAGRAM_ANSWER, B, lease, 2000, 2001);
+	exchange_set_peers(&x, peers, 3, 1500);
+	receive(DATAGRAM_ANSWER, B, lease, 3000, 3001);
+	assert_int_equal(x.report.expiries[0], 0);
+	receive(DATAGRAM_ANSWER, B, lease, 4000, 4001);
+	assert_int_equal(x.report.expiries[0], 1);
+}
+
 static void test_a_fenced_leader_asks_for_no_grant(void **state)
 {
 	(void)state;
@@ -230,6 +245,7 @@ int main(void)
 		cmocka_unit_test(test_the_lease_ends_with_all_votes_of_one_epoch),
 		cmocka_unit_test(test_which_answers_are_grants),
 		cmocka_unit_test(test_only_a_missing_answer_causes_more_than_one_report),
+		cmocka_unit_test(test_a_faster_pace_is_no_interruption),
 		cmocka_unit_test(test_a_fenced_leader_asks_for_no_grant),
 		cmocka_unit_test(test_observing_counts_the_leases_that_would_have_expired),
 		cmocka_unit_test(test_observing_allows_for_the_interval_of_each_lease),

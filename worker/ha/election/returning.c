@@ -52,7 +52,8 @@ static bool leader_renews_its_key(struct step *s)
 	else if (t->leader_since_ms == 0)
 		t->leader_since_ms = s->v->now_ms;
 	return t->leader_since_ms != 0 &&
-	       s->v->now_ms - t->leader_since_ms > 2 * s->set->ttl_ms + s->set->loop_wait_ms;
+	       s->v->now_ms - t->leader_since_ms >
+		       2 * settings_dcs_lease_ms(s->set) + s->set->loop_wait_ms;
 }
 
 void returning_remember(struct step *s)

@@ -89,7 +89,8 @@ bool rule_adopt_key(struct step *s)
 	}
 	if (s->v->namesake && !led_before_the_agent(s))
 		return rule_duplicate_name(s);
-	if (s->m->leader.held_ms != 0 && s->v->now_ms - s->m->leader.held_ms < s->set->ttl_ms) {
+	if (s->m->leader.held_ms != 0 &&
+		s->v->now_ms - s->m->leader.held_ms < settings_dcs_lease_ms(s->set)) {
 		/* This worker has just released the leader key, but an outdated DCS snapshot still
 		 * shows it. Adopting the key would undo the release. */
 		if (s->m->cycle.stage_count == 0)

@@ -162,6 +162,16 @@ static bool names_me(const struct vip_lease *l, const struct vip_key *key)
 	return !key->released && key->holder_id == l->holder_id;
 }
 
+/* A DCS that has lost its keys no longer shows that the holder's lease was a patient one. */
+static int64_t lease_of_missing_key_ms(const struct vip_facts *f)
+{
+	const struct settings *set = f->set;
+	bool may_be_patient = set->fast_failover_auto && f->c->tuning.version == 0 &&
+			      settings_short_lease_obstacle(set) == NULL;
+	return may_be_patient ? lease_ms_for(max64(set->ttl_ms, PATIENT_TTL_MS), set->loop_wait_ms)
+			      : 0;
+}
+
 static void observe_key(struct turn *t)
 {
 	struct vip_lease *l = t->l;
@@ -171,7 +181,9 @@ static void observe_key(struct turn *t)
 	l->seen_version = c->vip.version;
 	l->seen_epoch = c->epoch;
 	l->seen_ms = t->now_ms;
-	l->seen_lease_ms = c->vip.lease_ms != 0 ? c->vip.lease_ms : l->seen_lease_ms;
+	l->seen_lease_ms = c->vip.lease_ms != 0
+				   ? c->vip.lease_ms
+				   : max64(l->seen_lease_ms, lease_of_missing_key_ms(t->f));
 	if (c->vip.version > l->version && !names_me(l, &c->vip))
 		l->version = 0;
 }

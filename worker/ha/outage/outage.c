@@ -147,7 +147,8 @@ bool outage_lets_key_expire(struct step *s)
 {
 	struct ha_outage_memory *o = &s->m->outage;
 	int64_t try_ms = s->set->retry_timeout_ms;
-	int64_t rest_ms = s->set->ttl_ms + s->set->loop_wait_ms + s->set->retry_timeout_ms;
+	int64_t rest_ms =
+		settings_dcs_lease_ms(s->set) + s->set->loop_wait_ms + s->set->retry_timeout_ms;
 	if (o->cause == OUTAGE_NONE || s->v->lock != LOCK_UNCERTAIN ||
 		s->set->primary_outage_timeout_ms == 0)
 		return false;

@@ -27,6 +27,18 @@ static bool same_lease(const struct short_lease *a, const struct short_lease *b)
 	return memcmp(a, b, sizeof(*a)) == 0;
 }
 
+static int64_t pace_ms(const struct exchange *x)
+{
+	return x->own.epoch != 0 ? x->own.lease_ms : x->pace_lease_ms;
+}
+
+/* The time in which this member did not ask, or asked less often, is no interruption. */
+static void take_pace(struct exchange *x, int64_t before_ms)
+{
+	if (before_ms == 0 || pace_ms(x) < before_ms)
+		x->answered_ms = 0;
+}
+
 void exchange_set_peers(
 	struct exchange *x, const uint64_t *ids, unsigned count, int64_t pace_lease_ms)
 {
@@ -39,15 +51,15 @@ void exchange_set_peers(
 		x->last_request_ms[i] = known >= 0 ? before.last_request_ms[known] : 0;
 		x->report.asked_ms[i] = known >= 0 ? before.report.asked_ms[known] : 0;
 	}
-	/* The time in which this member did not ask is no interruption. */
-	if (x->pace_lease_ms == 0 && x->own.epoch == 0)
-		x->answered_ms = 0;
 	x->pace_lease_ms = pace_lease_ms;
+	take_pace(x, pace_ms(&before));
 }
 
 void exchange_set_lease(struct exchange *x, const struct short_lease *lease)
 {
+	int64_t before_ms = pace_ms(x);
 	x->own = *lease;
+	take_pace(x, before_ms);
 	x->first_request_ms = 0;
 	/* A voter takes a second request of the same millisecond for a duplicate. */
 	x->request_at_ms = x->requested_ms + 1;
@@ -65,11 +77,6 @@ static void send_to_all(const struct exchange *x, struct datagram d, struct exch
 }
 
 /* ---- as the leader ---- */
-
-static int64_t pace_ms(const struct exchange *x)
-{
-	return x->own.epoch != 0 ? x->own.lease_ms : x->pace_lease_ms;
-}
 
 /* Counts the leases that would have expired since the previous answer of any peer. Each lease has
  * its own interval between requests, and a silence can begin at the end of that interval. */

@@ -348,7 +348,7 @@ static void delete_member_key(struct setup *s, const char *base, const char *nam
 		alive_say(ALIVE_S);
 	} while (wait_more(&w));
 	printf("Could not delete the member key of %s: it stays in pgregentctl list until it "
-	       "expires, after ttl.\n",
+	       "expires.\n",
 		name);
 }
 
