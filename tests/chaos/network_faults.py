@@ -3,6 +3,7 @@
 tests/chaos/README.md describes the faults, the verdicts and the table. PGREGENT_BUILD names the directory of the programs.
 The exit status is 1 after a violation, and when a cluster could not be run."""
 import argparse
+import collections
 import dataclasses
 import json
 import os
@@ -121,6 +122,10 @@ class Run:
                 raise
 
 
+def lease_text(lease_ms: int) -> str:
+    return f"{lease_ms / 1000:g} s" if lease_ms else "off"
+
+
 def describe(setup: Setup, r: Result) -> str:
     excused = f" ({r['excused_s']:.1f} s in all: {r['excuse']})" if r["excused_s"] > r["stall_s"] + 0.5 else ""
     lines = [f"{r['at']} {title(setup)} #{r['number']}: {r['text']}; {'DCS election, ' if r['elected'] else ''}stall {r['stall_s']:.1f} s{excused}, "
@@ -130,6 +135,8 @@ def describe(setup: Setup, r: Result) -> str:
     if setup.vip:
         lines[0] += "; virtual IP " + ("stays" if not r["holders"] else "on " + ", then ".join(" and ".join(h) or "none" for h in r["holders"]))
         lines[0] += "".join(f", served {s:.2f} s after the promotion" for s in r["served_after_s"])
+    if setup.tunes:
+        lines[0] += "; short lease " + ", then ".join(map(lease_text, dict.fromkeys(r["leases_ms"])))
     if r["delay_s"] >= NOTABLE_DELAY_S:
         lines[0] += f"; scheduling delays of up to {r['delay_s']:.1f} s"
     lines += [f"  {'OVERLOAD, no verdict' if f['overload'] else 'VIOLATION'}: {f['kind']} at {f['at']}: {f['text']}" for f in r["findings"]]
@@ -171,6 +178,13 @@ def address_summary(results: list[Result]) -> str:
         f"{len(times)} promotions, served after {statistics.median(times):.2f} s (median), {times[-1]:.2f} s (worst)" if times else "no promotion")
 
 
+def tuning_summary(results: list[Result]) -> str:
+    found = collections.Counter(r["leases_ms"][0] for r in results)
+    changed = sum(before != after for before, after in (r["leases_ms"] for r in results))
+    values = ", ".join(f"{lease_text(ms)} in {count}" for ms, count in sorted(found.items()))
+    return f"short lease: changed during {changed} faults; at the beginning of a fault it was {values}"
+
+
 def names_of(allowed: Iterable[str]) -> Callable[[str], list[str]]:
     def parse(text: str) -> list[str]:
         for name in text.split(","):
@@ -199,9 +213,9 @@ def arguments() -> argparse.Namespace:
     p.add_argument("--seed", type=number(0, 10**12), default=random.randrange(10**6), help="default: a new one")
     p.add_argument("--ttl", type=number(4, 60), help="Consul gets twice as much; default: 6, and 8 with --vip")
     p.add_argument("--vip", action="store_true", help="with a virtual IP, its verdicts, and the faults " + ",".join(faults.WITH_VIP))
-    p.add_argument("--fast-failover", default="", metavar="TIME", help="with that short lease, and a reader and a local writer on each host")
+    p.add_argument("--fast-failover", default="", metavar="VALUE", help="with that short lease, and a reader and a local writer on each host")
     p.add_argument("--busy", type=number(0, 1), help="with a busy database, or without; default: in a third of the clusters")
-    p.add_argument("--jobs", type=number(1, 64), default=6, help="clusters at a time; default: 6")
+    p.add_argument("--jobs", type=number(1, 64), help="clusters at a time; default: 6, and all 8 with --fast-failover")
     p.add_argument("--keep", action="store_true", help="also keep the logs of clusters without findings")
     p.add_argument("--cluster", help=argparse.SUPPRESS)
     a = p.parse_args()
@@ -209,6 +223,8 @@ def arguments() -> argparse.Namespace:
         a.store, a.mode, a.failsafe = [s for s in a.store if s in ("etcd3", "raft")], [m for m in a.mode if m != "async"], "off"
         if not a.store or not a.mode:
             p.error("--fast-failover needs the store etcd3 or raft, and a synchronous mode")
+    # Eight clusters would take twice as long if two of them had to wait for a place.
+    a.jobs = a.jobs or (8 if a.fast_failover else 6)
     return a
 
 
@@ -239,6 +255,8 @@ def main() -> int:
     print("", table(run.results), "", *(describe(s, r) for s, r in run.results if r["findings"]), *run.errors, sep="\n")
     if a.vip:
         print(address_summary([r for _, r in run.results]))
+    if a.fast_failover == "auto":
+        print(tuning_summary([r for _, r in run.results]))
     print(f"seed {a.seed}: {len(run.results)} of {a.faults} faults in {(time.monotonic() - begin) / 60:.0f} min, {violations} violations, "
           f"{len(findings) - violations} findings without a verdict because the machine was overloaded")
     return 130 if run.cancelled else int(bool(violations or run.errors))

@@ -12,12 +12,14 @@ from .clients import PG_PORT, REST_PORT, health_of
 from .dcs import request
 from .hosts import Drop, Host
 from .judge import Promise, Span, stall_bound
-from .members import Cluster
+from .members import Cluster, short_lease_of
 
 # The name of each fault, which is a method of Fault, and how often it is drawn.
 WEIGHTS = {"isolation": 3, "one_direction": 2, "bridge": 2, "port": 5, "loss": 2, "flapping": 2, "power_cut": 3, "freeze": 2, "switchover": 3,
-           "dcs_outage": 1, "power_cut_and_dcs_outage": 1, "blackout": 0.5, "kill": 6, "kill_in_dcs_outage": 1, "maintenance": 1}
+           "dcs_outage": 1, "power_cut_and_dcs_outage": 1, "blackout": 0.5, "kill": 6, "kill_in_dcs_outage": 1, "maintenance": 1,
+           "near_expiry": 6}
 WITH_VIP = ("kill", "kill_in_dcs_outage", "maintenance")  # without a virtual IP, only if they are asked for
+WITH_AUTO = ("near_expiry",)  # the same without fast_failover: auto
 HELPERS = ["pgregent-worker", "pgregent-vip", "pgregent-api", "pgregent-files", "pgregent-deadman"]
 NO_STANDBY = "the leader has no reliable connection to any standby"
 NO_MAJORITY = "the DCS has no majority"
@@ -34,12 +36,15 @@ class Fault:
     def __init__(self, cluster: Cluster, number: int) -> None:
         self.cluster, self.setup = cluster, cluster.setup
         self.rng = random.Random(f"{self.setup.seed} {self.setup.store} {self.setup.mode} {number}")
-        kinds = self.setup.kinds or [kind for kind in WEIGHTS if self.setup.vip or kind not in WITH_VIP]
+        kinds = self.setup.kinds or [kind for kind in WEIGHTS
+                                     if (self.setup.vip or kind not in WITH_VIP) and (self.setup.tunes or kind not in WITH_AUTO)]
         self.kind = self.rng.choices(kinds, [WEIGHTS[k] for k in kinds])[0]
         self.leader, *self.standbys = cluster.roles
         self.host = self.rng.choices(cluster.roles, (5, 3, 2))[0]
         # A short fault ends at any moment up to the end of the lease. A long one lasts until the cluster has coped with it.
         self.short_s = self.rng.uniform(0.5, self.setup.lease + 1) if self.rng.random() < 0.35 else 0.0
+        # With auto the DCS leases are longer than ttl. To save time, only some of the long faults outlast them.
+        self.long_s = (self.setup.longest_ttl if self.setup.tunes and self.rng.random() < 0.25 else self.setup.lease) + 2
         self.excused: list[Span] = []
         self.frozen: list[Span] = []
         self.promise: Promise | None = None
@@ -68,8 +73,8 @@ class Fault:
 
     def hold(self, excused: bool = False) -> None:
         """A long fault that ended before writes resume would hide a stall, so it lasts until the bound is clearly exceeded."""
-        time.sleep(self.short_s or self.setup.lease + 2)
-        limit_s = stall_bound(self.setup.store, self.setup.ttl, True) + self.setup.busy_s + 5
+        time.sleep(self.short_s or self.long_s)
+        limit_s = stall_bound(self.setup.store, self.setup.longest_ttl, True) + self.setup.busy_s + 5
         clients = self.cluster.clients
         while not self.short_s and not excused and 0.5 < clients.silent_s() < HOLD_BOUNDS * limit_s:
             last_commit = clients.commits[-1].got
@@ -172,6 +177,18 @@ class Fault:
         self.frozen.append(Span(begin, time.monotonic(), self.host.name))
         self.host.thaw()
         return f"freeze of {self.name(self.host)} as a {'VM' if machine else 'container'}"
+
+    def near_expiry(self) -> str:
+        """The leader stalls for about its short lease, which raises the value. A power cut may follow before all members know the new one."""
+        lease_ms = short_lease_of(self.leader).get("lease_ms") or 1000 * self.setup.lease
+        self.host, self.short_s = self.leader, self.rng.uniform(0.3, 1.1) * lease_ms / 1000
+        text = f"{self.rng.choice((self.freeze, self.isolation))()} for {self.short_s:.1f} s"
+        self.cluster.switch.drop([])
+        if self.rng.random() < 0.5:
+            time.sleep(self.rng.uniform(0, 0.5))
+            self.short_s = self.rng.uniform(0.5, self.setup.lease + 1)
+            text += ", then " + self.power_cut()
+        return text
 
     def switchover(self) -> str:
         """A standby is cut off, and up to 2 s later the leader is asked to switch over to it or to the other standby."""

@@ -25,6 +25,7 @@ MODES: dict[str, dict[str, Any]] = {
 }
 START_S, HEAL_S = 240, 90  # healing may take longer than wal_sender_timeout and wal_receiver_timeout
 SLOW_HEALING_S = 20
+PATIENT_TTL_S = 20  # with fast_failover: auto, the DCS leases last at least this long
 
 
 @dataclass
@@ -42,6 +43,14 @@ class Setup:
     fast_failover: str = ""
     logs: str = ""
     busy: bool = False
+
+    @property
+    def tunes(self) -> bool:
+        return self.fast_failover == "auto"
+
+    @property
+    def longest_ttl(self) -> int:
+        return max(self.ttl, PATIENT_TTL_S) if self.tunes else self.ttl
 
     @property
     def ttl(self) -> int:
@@ -65,9 +74,14 @@ def sql(host: Host, text: str) -> list[tuple[Any, ...]]:
         return cursor.fetchall() if cursor.description else []
 
 
-def has_two_voters(leader: Host) -> bool:
+def short_lease_of(leader: Host) -> dict[str, Any]:
     status, report = dcs.request(leader, REST_PORT, "/pgregent/member", timeout=5)
-    return status == 200 and report["fast_failover"]["active"] and len(report["fast_failover"]["voters"]) == 2
+    return report["fast_failover"] or {} if status == 200 else {}
+
+
+def has_two_voters_or_is_off(leader: Host) -> bool:
+    state = short_lease_of(leader)
+    return bool(state) and (state["active"] and len(state["voters"]) == 2 or state.get("auto", False) and state["lease_ms"] is None)
 
 
 class Cluster:
@@ -156,7 +170,7 @@ class Cluster:
                 return f"{host.name} answers {path} with {status}"
         if self.address and self.address.served_by() != leader.name:
             return f"{leader.name} does not answer on the virtual IP"
-        if self.setup.fast_failover and not has_two_voters(leader):
+        if self.setup.fast_failover and not has_two_voters_or_is_off(leader):
             return f"{leader.name} has no short lease with two voters"
         if not self.dcs.whole():
             return "a server of the DCS is not part of the majority"

@@ -17,6 +17,7 @@ from .background import Probed
 from .faults import Fault
 from .judge import delay_within, judge, stall_bound
 from .members import HEAL_S, Cluster, Setup, sql
+from .tuning import Tuning
 
 
 def time_of_day(monotonic: float) -> str:
@@ -67,11 +68,13 @@ def run_cluster(setup: Setup) -> None:
     known_lost: set[int] = set()
     judged_until = cluster.clients.commits[-1].got
     for number in range(setup.first, setup.last + 1):
+        tuning = Tuning(cluster, number) if setup.tunes else None
         fault, dcs_leader = Fault(cluster, number), cluster.dcs.leader()
         begin = time.monotonic()
         # The end of an episode would continue a process of a frozen host.
-        with busy.paused() if fault.kind == "freeze" else contextlib.nullcontext():
-            text = fault.inject()
+        with busy.paused() if fault.kind in ("freeze", "near_expiry") else contextlib.nullcontext():
+            with tuning.during_fault() if tuning else contextlib.nullcontext():
+                text = fault.inject()
         removed = time.monotonic()
         problem, lost = heal(cluster)
         probes, did_not_wait = probes_since_last_call(prober, busy)
@@ -87,7 +90,7 @@ def run_cluster(setup: Setup) -> None:
         # A DCS that lost its majority can elect the same server again.
         lost_majority = fault.kind in ("dcs_outage", "power_cut_and_dcs_outage", "blackout")
         elected = bool(elections) or lost_majority or cluster.dcs.leader() is not dcs_leader
-        verdict = judge(events, setup.synchronous, stall_bound(setup.store, setup.ttl, elected) + setup.busy_s)
+        verdict = judge(events, setup.synchronous, stall_bound(setup.store, setup.longest_ttl, elected) + setup.busy_s)
         if verdict.findings:
             with open(f"{setup.logs}/fault-{number}.json", "w") as f:
                 json.dump(dataclasses.asdict(events), f)
@@ -96,6 +99,7 @@ def run_cluster(setup: Setup) -> None:
                           "commits": len(events.commits) - 1, "lost": len(events.lost), "unhealed": bool(problem),
                           "elections": len(elections), "leaderless_s": sum(e.end - e.begin for e in elections),
                           "holders": [c.holders for c in events.address.changes],
+                          "leases_ms": [tuning.found_ms, tuning.value_ms()] if tuning else [],
                           "excuse": events.excused[0].what if events.excused else "", "leader": cluster.roles[0].name}), flush=True)
         if problem:
             return
