@@ -19,16 +19,21 @@ def own_ms(process: pathlib.Path) -> float:
     return sum(int(path.read_text().split()[0]) for path in process.glob("task/*/schedstat")) / 1e6
 
 
+def stat_fields(process: pathlib.Path) -> list[str]:
+    return (process / "stat").read_text().rpartition(")")[2].split()
+
+
 def ended_children_ms(process: pathlib.Path) -> float:
-    return sum(map(int, (process / "stat").read_text().rpartition(")")[2].split()[13:15])) * TICK_MS
+    return sum(map(int, stat_fields(process)[13:15])) * TICK_MS
 
 
 def by_program_ms(m: Machine) -> collections.Counter[str]:
-    """The programs of pgregent count as one, with the commands that they have run."""
+    """The programs of pgregent count as one, with the commands that they have run. An orphan that has exited is left out, because
+    PID 1 of these machines reaps none."""
     used: collections.Counter[str] = collections.Counter()
     for process in processes(m):
         with contextlib.suppress(FileNotFoundError, ProcessLookupError):
             program = (process / "comm").read_text().strip().split("-")[0]
-            if program != "postgres":
+            if program != "postgres" and stat_fields(process)[0] != "Z":
                 used[program] += own_ms(process) + ended_children_ms(process)
     return used

@@ -21,12 +21,14 @@ ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__)
 sys.path.insert(0, os.path.join(ROOT, "tests", "integration", "lib"))
 os.environ.setdefault("PGREGENT_BUILD", "build/release")
 from basics.util import descendants, remove_tree, wait_until  # noqa: E402
+from features import stall_history  # noqa: E402
+from features.short_lease import short_lease_of, wait_short_lease  # noqa: E402
 from namespaces.distance import far_apart  # noqa: E402
 from namespaces.machines import Machine, connect, etcdctl, machines_on_bridge, wait_cluster  # noqa: E402
 from patient_setup import init_with_long_lease, join_others, set_timings  # noqa: E402
 
 COMMIT_EVERY_S = 0.5
-FREEZE_S = 12  # This is longer than the lease.
+FREEZE_S = 24  # This is longer than the DCS lease, which lasts 20 s while the short lease is in effect.
 
 
 class Observed:
@@ -59,6 +61,7 @@ class Observed:
             return float(re.findall(rf"^pgregent_lease_renewal_seconds_{pattern}.* (\S+)$", metrics, re.M)[0])
         events = json.loads(self.leader.ok("pgregentctl", "events", "--format", "json"))
         return {"demotions and fences": sum(event["name"] in ("demoting", "postgres_fenced") for event in events),
+                "suspensions of the short lease": sum(event["name"] == "short_lease_ungranted" for event in events),
                 "elections of etcd": etcdctl(self.leader, "endpoint", "status")[0]["Status"]["raftTerm"],
                 "renewals": renewals("count"),
                 "renewals over 1 s": renewals("count") - renewals(r'bucket.*le="1(?:\.0*)?"'),
@@ -72,7 +75,8 @@ class Observed:
         mean_ms = 1000 * grown.pop("seconds") / max(grown["renewals"], 1)
         commits_s = self.commits_s or [float("nan")]
         return grown | {"mean renewal, ms": mean_ms, "commits": len(self.commits_s), "errors of the client": self.errors,
-                        "median commit, ms": 1000 * statistics.median(commits_s), "longest commit, ms": 1000 * max(commits_s)}
+                        "median commit, ms": 1000 * statistics.median(commits_s), "longest commit, ms": 1000 * max(commits_s),
+                        "short lease at the end, ms": short_lease_of(self.leader).get("lease_ms") or 0}
 
 
 def report(title: str, clusters: list[Observed]) -> bool:
@@ -93,10 +97,10 @@ def signal_etcd(m: Machine, number: int) -> None:
 
 
 def uses_own_etcd(m: Machine) -> bool:
-    """A leader renews its lease every second, so a connection that was idle for longer is not in use."""
+    """A leader renews its lease every 2 s, so a connection that was idle for longer is not in use."""
     listing = m.ok("ss", "-HOtnpi", "state", "established", "dport", "2322")
     rows = [(int((re.findall(r"lastrcv:(\d+)", line) or [0])[0]), line.split()[3]) for line in listing.splitlines() if "pgregent-worker" in line]
-    return bool(rows) and all(peer.split(":")[0] in (m.address, "127.0.0.1") for idle_ms, peer in rows if idle_ms < 2000)
+    return bool(rows) and all(peer.split(":")[0] in (m.address, "127.0.0.1") for idle_ms, peer in rows if idle_ms < 3000)
 
 
 def freeze_etcd(leaders: list[Machine]) -> None:
@@ -106,6 +110,13 @@ def freeze_etcd(leaders: list[Machine]) -> None:
     time.sleep(FREEZE_S)
     for m in leaders:
         signal_etcd(m, signal.SIGCONT)
+
+
+def forget_stalls(leader: Machine) -> None:
+    """The setup overloads the machine, which may have raised the value of a new cluster."""
+    etcdctl(leader, "put", "/service/main/" + stall_history.KEY, stall_history.NEW.text())
+    wait_until(lambda: short_lease_of(leader).get("lease_ms") == stall_history.NEW.lease_ms, 60, "the value of a new cluster", every=0.5)
+    wait_short_lease(leader, 2)
 
 
 def main() -> int:
@@ -124,6 +135,7 @@ def main() -> int:
             join_others(group)
         for group in groups:
             set_timings(group[0], timings)
+            forget_stalls(wait_cluster(group, "Quorum Standby"))
         print(*timings, flush=True)
         # The distance comes last, because with loss the base backups would take minutes.
         distance = stack.enter_context(far_apart(groups[0], args.round_trip, args.loss))

@@ -21,6 +21,7 @@ sys.path.insert(0, os.path.join(ROOT, "tests", "integration", "lib"))
 os.environ.setdefault("PGREGENT_BUILD", "build/release")
 import cpu_time  # noqa: E402
 from basics.util import pg_bin, wait_until  # noqa: E402
+from features.short_lease import wait_short_lease  # noqa: E402
 from namespaces.machines import (CONFIG, PASSWORD, Machine, create_application, etcdctl, machines_on_bridge, three_commands,  # noqa: E402
                                  wait_ok, wait_voters)
 
@@ -71,6 +72,7 @@ def start_agents(machines: list[Machine], leader: Machine) -> None:
     wait_until(lambda: re.search(r"^Writes: +yes", leader.run("pgregentctl", "status").stdout, re.M), 90, "the leader is back", every=0.3)
     set_maintenance_mode(machines, leader, False)
     wait_ok(leader)
+    wait_short_lease(leader, 2)
     time.sleep(AGENT_START_S - WARM_UP_S)
 
 
@@ -123,6 +125,7 @@ def main() -> None:
         pgbench(leader, "--initialize", "--quiet", "--scale", CLIENTS)
         wait_voters(leader, machines)
         wait_ok(leader)
+        wait_short_lease(leader, 2)
         compare(machines, leader, args.seconds, end)
 
 

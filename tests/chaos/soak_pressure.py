@@ -1,7 +1,8 @@
 #!/usr/bin/python3
-"""A cluster of pgregent init and join, with its default ttl, under pgbench while processors, memory and disk are all busy. It must keep
+"""A cluster of pgregent init and join, with its defaults, under pgbench while processors, memory and disk are all busy. It must keep
 its leader key and its postmasters. Root is needed, and a machine that has no other work. PGREGENT_BUILD names the directory of the programs."""
 import argparse
+import itertools
 import os
 import re
 import subprocess
@@ -50,6 +51,9 @@ def soak(machines: list[Machine], base: str, args: argparse.Namespace) -> list[s
     leader = three_commands(machines)
     if args.fast_failover:
         leader.ok("pgregentctl", "edit-config", "--force", "--set", "fast_failover=" + args.fast_failover)
+    # init turns it on by itself.
+    has_short_lease = args.fast_failover not in ("off", "observe")
+    if has_short_lease:
         wait_short_lease(leader, 2)
     leader.as_postgres("pgbench", "-i", "-q", "-s", "10")
     before, since = facts(machines), [len(m.logged()) for m in machines]
@@ -73,7 +77,10 @@ def soak(machines: list[Machine], base: str, args: argparse.Namespace) -> list[s
         os.unlink(base + "/pressure")
     print("\n".join(line for line in leader.read("/stdout").splitlines() if re.match("tps|latency average|number of failed", line)))
     print("the lease was renewed late %d times" % leader.logged()[since[0]:].count("DCS is not accessible"))
-    if args.fast_failover:
+    if has_short_lease:
+        lengths = re.findall(r"short lease begins lease_ms=(\d+)", leader.logged())
+        print("lengths of the short lease in ms:", *(length for length, _ in itertools.groupby(lengths)))
+        print("its length at the end:", short_lease_of(leader).get("lease_ms") or "off")
         print("the short lease was suspended %d times" % leader.logged()[since[0]:].count("short_lease_ungranted"))
         print("leases that would have expired:", short_lease_of(leader).get("expiries"))
     if bad := bad + alarms():
@@ -88,7 +95,7 @@ def main() -> int:
     parser.add_argument("--busy", type=int, default=2 * (os.cpu_count() or 1), help="busy loops")
     parser.add_argument("--memory", type=int, default=90, help="percent of the available memory")
     parser.add_argument("--burst", type=int, default=512, help="MB between two calls of fsync")
-    parser.add_argument("--fast-failover", metavar="TIME")
+    parser.add_argument("--fast-failover", metavar="VALUE", help="instead of the one that init sets")
     args = parser.parse_args()
     base = tempfile.mkdtemp(prefix="pgregent-soak.", dir="/var/tmp")
     print("logs: " + base)
