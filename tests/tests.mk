@@ -193,9 +193,10 @@ bench-supervisor:
 bench-cluster:
 	@$(MAKE) --no-print-directory SAN=0 all
 	@tests/bench/cluster_bench.py $(if $(RUNS),--runs $(RUNS)) $(if $(ONLY),--only $(ONLY))
-bench-rest-cost: build/released-optimized/$(or $(BASE),49ce6f8).ready ## CPU and memory at rest, beside the commit BASE
+REST_COST_BASE := build/released-optimized/$(or $(BASE),$(if $(INIT),0e334254,49ce6f8))
+bench-rest-cost: $(REST_COST_BASE).ready ## CPU and memory at rest, beside the commit BASE; as root, INIT=1 MINUTES=5 for CPU and disk of nodes of init with their etcd
 	@$(MAKE) --no-print-directory SAN=0 all
-	@tests/bench/rest_cost.py build/released-optimized/$(or $(BASE),49ce6f8)/build/release
+	@PYTHONDONTWRITEBYTECODE=1 tests/bench/$(if $(INIT),idle_nodes.py $(if $(MINUTES),--minutes $(MINUTES)),rest_cost.py) $(REST_COST_BASE)/build/release
 bench-patroni: ## benchmarks beside Patroni; RUNS=3 MINUTES=0
 	@$(MAKE) --no-print-directory SAN=0 all integration-bins
 	@tests/bench/beside_patroni.py $(if $(RUNS),--runs $(RUNS)) $(if $(MINUTES),--minutes $(MINUTES))
@@ -236,12 +237,16 @@ bench-pg-upgrade-faults: deps-install ## each fault in each phase of a major upg
 	@$(MAKE) --no-print-directory SAN=0 all $(DEBS)/pg17.ready
 	@PYTHONDONTWRITEBYTECODE=1 tests/bench/pg_upgrade_faults.py $(if $(PHASES),--phases $(PHASES)) $(if $(FAULTS),--faults $(FAULTS))
 .PHONY: bench-pg-upgrade bench-pg-upgrade-faults
-bench-node-loss: ## each driver's time without writes when the leader's machine of a cluster of init is lost; as root; RUNS=100 VIP=1 POOLER=1 TTL=10 TIMEOUT=5 REPLICA=1 HOLDER=1 REST=60 FAST=1500ms ETCD_LEADER=1 DRIVER=libpq PATRONI=5
+# Instead of ONLY, these describe a cluster of your own: VIP=1 POOLER=1 FAST=1500ms TTL=10 REPLICA=1 HOLDER=1 ETCD_LEADER=1.
+# tests/bench/node_loss.py --help explains them, and TIMEOUT=5 and REST=60.
+bench-node-loss: ## each driver's time without writes after a lost machine, a switchover and a crash, beside Patroni; as root; RUNS=30 ONLY="vip pause stalls" DRIVER=libpq PATRONI=5 CLUSTERS=2
 	@$(MAKE) --no-print-directory SAN=0 $(if $(PGREGENT_BUILD),,all) deps-install
-	@$(MAKE) --no-print-directory -s $(DEBS)/drivers.ready $(if $(PATRONI),$(DEBS)/trixie/usr/bin/patroni)
+	@tests/deps-install.sh haproxy
+	@$(MAKE) --no-print-directory -s $(DEBS)/drivers.ready $(DEBS)/trixie/usr/bin/patroni
 	@PYTHONDONTWRITEBYTECODE=1 tests/bench/node_loss.py $(if $(PATRONI),--patroni $(PATRONI)) $(if $(RUNS),--runs $(RUNS)) $(if $(TTL),--ttl $(TTL)) $(if $(REPLICA),--replica) \
 		$(if $(REST),--rest $(REST)) $(if $(TIMEOUT),--timeout $(TIMEOUT)) $(if $(VIP),--vip) $(if $(POOLER),--pooler) $(if $(HOLDER),--holder) \
-		$(if $(FAST),--fast-failover $(FAST) --no-switchovers) $(if $(ETCD_LEADER),--etcd-leader) $(if $(DRIVER),--driver $(DRIVER))
+		$(if $(FAST),--fast-failover $(FAST) --no-switchovers) $(if $(ETCD_LEADER),--etcd-leader) $(if $(DRIVER),--driver $(DRIVER)) \
+		$(if $(CLUSTERS),--jobs $(CLUSTERS)) $(ONLY)
 .PHONY: bench-node-loss
 bench-many: deps-install ## the agent's CPU time on a primary with 300 databases and 1,000 connections; as root; MINUTES=10, TTL=120 on a busy machine
 	@$(MAKE) --no-print-directory SAN=0 all
@@ -305,7 +310,7 @@ vm-test: deps-install ## one node in QEMU, with systemd and a watchdog device th
 soak: ## an hour at ttl 5 with busy processors
 	@$(MAKE) --no-print-directory SAN=0 all
 	@PYTHONDONTWRITEBYTECODE=1 tests/chaos/soak.py $(if $(STORE),--store $(STORE)) $(if $(MINUTES),--minutes $(MINUTES))
-soak-pressure: ## a cluster of pgregent init under processor, memory and disk pressure; as root; MINUTES=360 MEMORY=95 FAST=3s
+soak-pressure: ## a cluster of pgregent init under processor, memory and disk pressure; as root; MINUTES=360 MEMORY=95 FAST=off
 	@$(MAKE) --no-print-directory SAN=0 $(if $(PGREGENT_BUILD),,all) deps-install
 	@PYTHONDONTWRITEBYTECODE=1 tests/chaos/soak_pressure.py $(if $(MINUTES),--minutes $(MINUTES)) $(if $(MEMORY),--memory $(MEMORY)) $(if $(FAST),--fast-failover $(FAST))
 .PHONY: chaos chaos-enforcers chaos-faults chaos-network soak soak-pressure

@@ -4,15 +4,19 @@ import os
 import signal
 import time
 
-from basics.util import descendants, start_time
+from basics.util import descendants, freeze, start_time
 from namespaces.machines import Machine
 
 
+def launchers_of(m: Machine) -> list[int]:
+    return [child.pid for child in m.children if child.poll() is None]
+
+
 def processes_of(m: Machine) -> list[int]:
-    """Parents come before their children. nsenter belongs to them, because it stops itself when its child is stopped."""
-    roots = {m.init, *(child.pid for child in m.children if child.poll() is None)}
+    """Parents come before their children."""
+    roots = {m.init, *launchers_of(m)}
     started = {}
-    for pid in roots.union(*map(descendants, roots)) - {m.init}:
+    for pid in set().union(*map(descendants, roots)):
         with contextlib.suppress(FileNotFoundError, ProcessLookupError):
             started[pid] = int(start_time(pid))
     return sorted(started, key=lambda pid: (started[pid], pid))
@@ -26,10 +30,12 @@ def send(pids: list[int], number: int) -> None:
 
 def pause_machine(m: Machine, seconds: float) -> None:
     """A parent stops before its children and continues after them, so it never sees a stopped child."""
-    stopped: list[int] = []
-    more = processes_of(m)
-    end = time.monotonic() + seconds
+    stopped = launchers_of(m)
     try:
+        # nsenter stops itself when it sees that its child is stopped, and nothing would continue it.
+        for pid in stopped:
+            freeze(pid)
+        more, end = processes_of(m), time.monotonic() + seconds
         while more:
             stopped += more
             send(more, signal.SIGSTOP)

@@ -49,7 +49,7 @@ class Client:
         self.written: list[int] = []
         self.errors: list[str] = []
         self.other_lines: list[str] = []
-        argv = programs[driver.split()[0]] + [string, str(next(FIRST_NUMBERS))] + [str(deadline_s)] * (driver == "pgx")
+        argv = programs[driver.split()[0]] + [string, str(next(FIRST_NUMBERS))] + [str(deadline_s)] * (driver.split()[0] == "pgx")
         env = {"PATH": os.environ["PATH"], "LANG": "C.UTF-8", "PGPASSWORD": PASSWORD, "NODE_PATH": BUILT + "/usr/share/nodejs"}
         self.process = subprocess.Popen(argv, cwd=directory, env=env, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
                                         text=True)
