@@ -8,6 +8,7 @@
 #include "worker/server/backup/backup.h"
 #include "worker/server/observe.h"
 #include "worker/server/cluster_ops/pg_upgrade.h"
+#include "worker/server/reconnect.h"
 #include "worker/server/slots/slots.h"
 #include "worker/server/upkeep.h"
 #include "worker/server/watchdog_orders.h"
@@ -147,6 +148,7 @@ static void on_view(void *arg)
 	view_snapshot(w);
 	pgu_snapshot(&w->server);
 	restore_snapshot(&w->server);
+	reconnect_snapshot(&w->server);
 	config_take_dynamic(&w->config);
 	take_tuning(w);
 }

@@ -64,6 +64,10 @@ struct server {
 	struct pgctx pg; /* context for the coroutines of worker/postgres */
 	struct probe probe;
 
+	/* reconnect.c */
+	char leader_that_ran[LIMIT_NAME]; /* the leader, once its primary was seen to run */
+	bool leader_is_down;
+
 	/* observe.c */
 	struct pg_files files;
 	char system_id[32];

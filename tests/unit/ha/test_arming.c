@@ -206,9 +206,25 @@ static void test_which_votes_delete_the_key(void **state)
 	assert_string_equal(revocation_fenced_leader(&r, T0 + 3000), "");
 }
 
+static void test_the_votes_count_for_a_leader_that_has_booted_again(void **state)
+{
+	struct revocation r = { .version = 0 };
+	int64_t wake_ms;
+	(void)state;
+	scene.f.name = "b";
+	assert_false(revocation_step(&r, &scene.f, T0, &wake_ms));
+	scene.heartbeat.ended_leader = id_of(0);
+	scene.members[0].heartbeat_key[0] = 99;
+	assert_false(revocation_step(&r, &scene.f, T0 + 1000, &wake_ms));
+	scene.heartbeat.ended_epoch = 7;
+	assert_true(revocation_step(&r, &scene.f, T0 + 1500, &wake_ms));
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
+		cmocka_unit_test_setup(
+			test_the_votes_count_for_a_leader_that_has_booted_again, set_up),
 		cmocka_unit_test_setup(test_the_synchronous_standby_is_the_first_voter, set_up),
 		cmocka_unit_test_setup(test_each_obstacle_disarms_and_prevents_arming, set_up),
 		cmocka_unit_test_setup(

@@ -277,6 +277,17 @@ static void an_address_in_use_leaves_the_offer(void **state)
 	assert_true(scene.c.vip.served && scene.announcements >= 5);
 }
 
+static void an_address_that_is_in_use_for_a_moment_is_added_soon(void **state)
+{
+	(void)state;
+	begin("a", false);
+	scene.in_use = true;
+	run_for(450);
+	scene.in_use = false;
+	run_for(2000);
+	assert_in_range(scene.added_ms, 0, 100);
+}
+
 static void begin_as_watched_replica(void)
 {
 	begin("b", true);
@@ -424,6 +435,7 @@ int main(void)
 		cmocka_unit_test(the_primary_refuses_the_pooler),
 		cmocka_unit_test(a_new_worker_finds_the_address),
 		cmocka_unit_test(an_address_in_use_leaves_the_offer),
+		cmocka_unit_test(an_address_that_is_in_use_for_a_moment_is_added_soon),
 		cmocka_unit_test(a_replica_needs_either_the_leader_or_the_dcs),
 		cmocka_unit_test(only_the_watcher_takes_the_address_of_a_silent_replica),
 		cmocka_unit_test(a_response_from_before_the_fence_adds_no_address),

@@ -26,8 +26,11 @@ static void remember_leader(struct revocation *r, const struct cluster *c, int64
 		*r = (struct revocation){ .version = c->leader_version };
 		memcpy(r->leader, c->leader, sizeof(r->leader));
 	}
-	if (leader != NULL && leader->has_heartbeat)
-		r->heartbeat_id = heartbeat_id(leader->heartbeat_key);
+	if (leader != NULL && leader->has_heartbeat &&
+		heartbeat_id(leader->heartbeat_key) != r->heartbeat_ids[0]) {
+		r->heartbeat_ids[1] = r->heartbeat_ids[0];
+		r->heartbeat_ids[0] = heartbeat_id(leader->heartbeat_key);
+	}
 }
 
 bool revocation_step(struct revocation *r, const struct short_lease_facts *f, int64_t now_ms,
@@ -35,8 +38,11 @@ bool revocation_step(struct revocation *r, const struct short_lease_facts *f, in
 {
 	*out_wake_ms = INT64_MAX;
 	remember_leader(r, f->c, now_ms);
+	uint64_t ended_leader = f->heartbeat->ended_leader;
+	bool is_leaders =
+		ended_leader == r->heartbeat_ids[0] || ended_leader == r->heartbeat_ids[1];
 	if (r->ended_ms == 0 && r->version != 0 && f->heartbeat->ended_epoch == r->version &&
-		f->heartbeat->ended_leader == r->heartbeat_id && !str_eq(r->leader, f->name))
+		is_leaders && !str_eq(r->leader, f->name))
 		r->ended_ms = now_ms;
 	if (r->ended_ms == 0 || r->freed_ms != 0 || f->set->pause || !f->dcs_can_revoke)
 		return false;

@@ -9,7 +9,9 @@ struct revocation {
 	/* The last leader that a snapshot has shown. */
 	char leader[LIMIT_NAME];
 	int64_t version;
-	uint64_t heartbeat_id;
+	/* Its last two heartbeat processes. A machine that boots at once has a new one before the
+	 * vote. */
+	uint64_t heartbeat_ids[2];
 	int64_t ended_ms; /* when all voters had voted that the short lease ended; 0 = not yet */
 	int64_t freed_ms; /* when the leader key was first seen to be gone; 0 = it exists */
 	int64_t delete_at_ms;

@@ -16,6 +16,9 @@
 #define ANNOUNCE_MS 2000
 #define CHECK_MS    5000
 #define RECHECK_MS  1000
+/* A fenced leader that resumes has the address for a moment, so the first refusals are retried
+ * soon. */
+#define EAGER_FOR_MS 2000
 /* A move ends the clients' connections, so a short failure does not withdraw the offer. */
 #define LINK_GRACE_MS	2000
 #define POOLER_GRACE_MS 5000
@@ -346,6 +349,8 @@ void vip_take_state(
 	l->answered = l->inspected = true;
 	l->present = present;
 	l->must_ask = order == VIP_SET && failed;
+	if (order == VIP_SET && failed && !l->set_failed)
+		l->set_failed_ms = now_ms;
 	if (order == VIP_SET)
 		l->set_failed = failed;
 	if (order == VIP_SET && !failed)
@@ -429,7 +434,8 @@ static void keep_address(struct turn *t)
 	if (l->must_ask) {
 		(void)order(t, VIP_ASK, 0);
 	} else if (may_set && (differs || retries)) {
-		if (!order(t, VIP_SET, differs ? 0 : RECHECK_MS))
+		bool is_eager = l->set_failed && t->now_ms < l->set_failed_ms + EAGER_FOR_MS;
+		if (!order(t, VIP_SET, differs ? 0 : is_eager ? AGAIN_MS / 2 : RECHECK_MS))
 			return;
 		l->set_until_ms = t->plan.until_ms = until_ms;
 		l->gone_ms = max64(l->gone_ms, until_ms);

@@ -61,6 +61,7 @@ struct vip_lease {
 	bool removing;	 /* VIP_REMOVE was sent, and has not succeeded yet */
 	bool set_failed; /* the last VIP_SET has, for example because the address is in use */
 	bool must_ask;	 /* whether the interface is the cause of that */
+	int64_t set_failed_ms;	/* the first of those failures */
 	int64_t link_failed_ms; /* since when the interface is unusable; 0 = it is usable */
 	int64_t ordered_ms;	/* of the last order */
 	int64_t set_until_ms;	/* of the last VIP_SET */
