@@ -79,7 +79,13 @@ def test_stalls_raise_the_length_and_cause_one_false_failover(machines):
     key = leader_key(first)
     with Application(printed_string(first)) as application:
         application.wait_commit()
-        pause_machine(first, 1.8)
+
+        def is_raised():
+            """On a busy machine the signals take time, so the heartbeat may see too short a pause."""
+            pause_machine(first, 1.9)
+            application.wait_commit()
+            return short_lease_of(first).get("lease_ms") == 5000
+        wait_until(lambda: short_lease_of(first).get("lease_ms") == 5000 or is_raised(), 60, "a longer lease", every=3)
         wait_length(first, 5000)
         assert leader_key(first) == key and not application.errors
         assert f"a failover waits 5 s, because {first.name} heard no other member for" in words(machines[1], "why")

@@ -16,9 +16,10 @@ IDS = {"setuid", "setreuid", "setresuid", "setfsuid"}
 
 
 def strace(prefix):
-    """One file for each process. A name with ? may be missing on this architecture."""
+    """One file for each process. A name with ? may be missing on this architecture. LeakSanitizer cannot work in a traced process."""
     calls = ",".join("?" + name for name in sorted(FOLLOWING | NAMING | FORKING | IDS | {"mmap"}))
-    return ["strace", "-ff", "--seccomp-bpf", "-qq", "-y", "-s", "1024", "-e", "signal=none", "-e", "trace=" + calls, "-o", prefix]
+    return ["strace", "-ff", "--seccomp-bpf", "-qq", "-y", "-s", "1024", "-e", "signal=none", "-e", "trace=" + calls, "-o", prefix,
+            "-E", "LSAN_OPTIONS=detect_leaks=0"]
 
 
 def next_ids(ids, call, numbers):
