@@ -2100,10 +2100,27 @@ static void test_a_failed_removal_is_repeated_once(void **state)
 	free(f);
 }
 
+/* X42: the divergence that the rewind has ended must not keep the member from streaming. */
+static void test_a_rewind_that_is_found_complete_ends_the_divergence(void **state)
+{
+	(void)state;
+	struct fx *f = fx_new();
+	fx_pg(f, 'd');
+	fx_leader(f, "b");
+	fx_lock(f, LOCK_NONE);
+	mark_rewind_ended(f);
+	f->m.rewind.recovered_unchecked = true;
+	fx_run(f);
+	assert_string_equal(f->plan.rule, "B8");
+	assert_string_equal(fx_target(fx_find(f, HA_TASK_START)), "b");
+	free(f);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_rows),
+		cmocka_unit_test(test_a_rewind_that_is_found_complete_ends_the_divergence),
 		cmocka_unit_test(test_a_failed_removal_is_repeated_once),
 		cmocka_unit_test(test_the_wait_for_the_standby_leader_is_shown),
 	};

@@ -253,6 +253,8 @@ bool rule_rewind_interrupted(struct step *s)
 		plan_add(s, HA_CLEAR_MARK);
 		s->m->rewind.state = REWIND_SUCCESS;
 		s->m->rewind.source[0] = '\0';
+		start_failures_forget(s);
+		data_replaced(s->m);
 		return false;
 	}
 	if (written)
