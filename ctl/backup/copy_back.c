@@ -167,15 +167,17 @@ static void create_stand_in(struct run *r)
 static void log_in_as_stand_in(struct run *r)
 {
 	AUTO(buf) owner = BUF_INIT(MESSAGES_BYTES);
+	AUTO(buf) error = BUF_INIT(MESSAGES_BYTES);
 	const char *address = PQgetvalue(r->cluster, 0, 3);
 	r->login.role = r->stand_in;
 	r->login.password = r->password;
 	PGconn *conn = login_open(&r->login, r->leader, r->copy.database, "pgregentctl", NULL);
-	const char *why = sql_error(conn);
-	if (PQstatus(conn) == CONNECTION_OK) {
-		PQfinish(conn);
+	bool logged_in = PQstatus(conn) == CONNECTION_OK;
+	buf_adds(&error, sql_error(conn));
+	PQfinish(conn);
+	if (logged_in)
 		return;
-	}
+	const char *why = buf_str(&error);
 	drop_stand_in(r);
 	fail("Could not log in as a member of the table's owner, so nothing was changed: %.*s\n"
 	     "If pg_hba has refused that, add this rule with pgregentctl edit-config --add-hba:\n"
