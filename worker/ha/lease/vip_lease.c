@@ -272,7 +272,9 @@ static int64_t write_timeout_ms(const struct turn *t, struct vip_terms terms)
 static void write_key(struct turn *t, bool releases)
 {
 	struct vip_lease *l = t->l;
-	struct vip_terms terms = releases ? (struct vip_terms){ 0 } : wanted_terms(t);
+	struct vip_terms terms = { 0 };
+	if (!releases)
+		terms = wanted_terms(t);
 	int64_t lease_ms = wanted_lease_ms(t, terms);
 	l->sent = (struct vip_key){ .version = l->version != 0 ? l->version : t->f->c->vip.version,
 		.holder_id = l->holder_id,
