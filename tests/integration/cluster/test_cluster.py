@@ -44,7 +44,7 @@ def test_bootstrap_keys_roles_and_rest(cluster):
     users = {r[0] for r in n0.sql("SELECT rolname FROM pg_roles WHERE rolname !~ '^pg_'")}
     assert users == {"postgres", "replicator", "rewind_user"}
     wait_until(lambda: (c.store.json("members/n1") or {}).get("replication_state") == "streaming", 20, "n1's key")
-    assert n0.sql("SELECT count(*) FROM pg_replication_slots WHERE active")[0][0] == 2
+    wait_until(lambda: n0.sql("SELECT count(*) FROM pg_replication_slots WHERE active") == [(2,)], 20, "both standbys use their slots")
     wait_until(lambda: n0.status("/primary")[0] == 200, 15, "n0 says that it is primary")
     wait_until(lambda: c.members[1].status("/replica")[0] == 200, 15, "n1 says that it is a replica")
     assert n0.status("/replica")[0] == 503 and c.members[1].status("/primary")[0] == 503

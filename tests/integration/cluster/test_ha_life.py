@@ -133,7 +133,8 @@ def test_tags(make):
     n0, n1, n2 = c.members
     wait_until(lambda: sender(n2) == [(n1.pg,)], 20, "n2 streams from n1")
     wait_until(lambda: sender(n1) == [(n0.pg,)], 20, "n1 streams from the leader")
-    assert n1.sql("SELECT active FROM pg_replication_slots WHERE slot_name = 'n2'") == [(True,)]
+    # A WAL receiver reports "streaming" before the sender has its slot.
+    wait_until(lambda: n1.sql("SELECT active FROM pg_replication_slots WHERE slot_name = 'n2'") == [(True,)], 20, "n2 uses its slot on n1")
     with Writers(c) as w:
         n1.kill_all()
         n1.proc.wait(5)
