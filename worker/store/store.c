@@ -180,7 +180,8 @@ static void on_new_status(struct store *st)
 static void on_watch(const struct dcs_watch_event *ev, void *arg)
 {
 	struct store *st = arg;
-	if (st->watch_current != ev->current)
+	bool was_current = st->watch_current;
+	if (was_current != ev->current)
 		log_info("DCS watch %s", ev->current ? "is current" : "is broken");
 	st->watch_current = ev->current;
 	if (ev->current)
@@ -192,7 +193,12 @@ static void on_watch(const struct dcs_watch_event *ev, void *arg)
 	bool was_unlocked = !st->fresh || cluster_unlocked(st->c);
 	bool first = !st->fresh;
 	bool others = !first && cluster_members_differ(st->c, ev->cluster);
-	take_snapshot(st, ev->cluster);
+	/* A watch that catches up must not take the view back behind a later read. */
+	if (!first && was_current && ev->cluster->epoch == st->c->epoch &&
+		ev->cluster->revision < st->c->whole_to)
+		cluster_free(ev->cluster);
+	else
+		take_snapshot(st, ev->cluster);
 	/* A renewal of a member key is no news; everything that a rule rests on is, and whoever
 	 * comes needs its slot. */
 	bool i_lead = str_eq(st->c->leader, st->g->welcome.name);
