@@ -375,9 +375,12 @@ void publish_page(struct publish *pb)
 		return;
 	publish_names(pb);
 	publish_scalars(pb);
+	/* The REST API uses the previous worker's page until this one is complete. That page is
+	 * wrong once a task changes PostgreSQL, which a demotion does without the DCS. */
+	pb->has_run_task |= pb->server->task != TASK_NONE;
 	if (pb->store->fresh)
 		put_snapshot(pb);
-	else if (!heir_stands(pb->store))
+	else if (!heir_stands(pb->store) && !pb->has_run_task)
 		return;
 	put_doc(pb, DOC_MEMBER, member_doc(pb));
 	set(pb, WRK_COMPLETE, 1);

@@ -24,6 +24,7 @@ struct publish {
 	uint64_t page_serial;	     /* of the snapshot that the page has */
 	uint64_t names_generation;   /* of the addresses that the page has */
 	const char *nofailover_told; /* why this member shows a tag that nobody has set */
+	bool has_run_task;
 };
 
 MUST_USE enum err_code publish_start(struct publish *pb, struct err *err);
