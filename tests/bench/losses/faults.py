@@ -131,14 +131,19 @@ def kill_postmaster(c: Cluster, app: Application) -> Outcome:
     return Outcome(app.times_without_writes(began))
 
 
+def has_settled(leader: Machine) -> dict | None:
+    state = short_lease_of(leader)
+    return state if state and (state["active"] or state["lease_ms"] is None) else None
+
+
 def stall(c: Cluster, app: Application, leader: Machine, seconds: float) -> Outcome:
     """A primary that is killed and started again counts as a failover too."""
     random_moment()
     since, began = c.last_promotion(), time.time()
     pause_machine(leader, seconds)
-    # What the pause has caused may follow a moment later.
-    time.sleep(1)
-    c.wait_whole()
+    # A fence, a vote or a promotion may follow the pause. None can once the leader has a new short lease, or has none by its own choice.
+    app.wait_commits()
+    wait_until(lambda: has_settled(c.wait_whole()), BOUND_S, "the short lease is in effect, or off", every=0.3)
     return Outcome(app.times_without_writes(began), failovers=int(c.last_promotion() != since))
 
 
@@ -152,10 +157,7 @@ def pause_leader(c: Cluster, app: Application) -> Outcome:
 
 def tuned_lease_ms(leader: Machine) -> int | None:
     """A stall that found the short lease suspended would be harmless, so this waits until it is in effect, or has turned itself off."""
-    def settled() -> dict | None:
-        state = short_lease_of(leader)
-        return state if state and (state["active"] or state["lease_ms"] is None) else None
-    return wait_until(settled, BOUND_S, "the short lease is in effect, or off", every=0.3)["lease_ms"]
+    return wait_until(lambda: has_settled(leader), BOUND_S, "the short lease is in effect, or off", every=0.3)["lease_ms"]
 
 
 def stall_repeatedly(c: Cluster, app: Application) -> Outcome:

@@ -1,18 +1,18 @@
 """Patroni and etcd at the shortest timings that Patroni accepts, behind the HAProxy of pgregentctl generate haproxy."""
+import base64
 import contextlib
 import json
 import os
 import sys
-import time
 
-from basics.util import PG_USER, pg_bin
+from basics.util import PG_USER, pg_bin, wait_until
 from features.drivers import PROGRAMS
 from features.haproxy import PROXY_HOST, running_file
 from members.either_member import PATRONI, PYTHONPATH
 from namespaces.machines import Machine
 
 from .application import Access
-from .cluster import AS_POSTGRES, Cluster
+from .cluster import AS_POSTGRES, BOUND_S, Cluster
 
 HOME, CONFIG = "/var/lib/postgresql", "/etc/patroni.yml"
 SETTINGS = {"ttl": 20, "loop_wait": 1, "retry_timeout": 3, "synchronous_mode": "quorum", "postgresql": {"use_pg_rewind": True}}
@@ -63,4 +63,11 @@ class PatroniCluster(Cluster):
 
     def arm(self, leader: Machine) -> None:
         """A new etcd leader starts all leases again, so Patroni gets time to renew its own, and to list both standbys in /sync."""
-        time.sleep(2 * SETTINGS["loop_wait"])
+        def lists_both() -> bool:
+            found = json.loads(self.etcdctl(leader, "get", "/service/bench/sync") or "{}").get("kvs")
+            return bool(found) and "," in (json.loads(base64.b64decode(found[0]["value"])).get("sync_standby") or "")
+
+        def cycles() -> int:
+            return leader.logged().count("the leader with the lock")
+        before = cycles()
+        wait_until(lambda: cycles() > before and lists_both(), BOUND_S, "Patroni has renewed its lease, and lists both standbys", every=0.2)
