@@ -14,7 +14,8 @@
 #define NEW_PROMISE_ENDS_EXTENSION 9
 #define TAKE_COMPARES_VERSION     10
 #define RELEASE_COMPARES_EPOCH    11
-#define EXPIRY_VOIDS_THE_RESPONSE 12
+#define LOSS_VOIDS_THE_RESPONSE   12
+#define ONLY_A_KEPT_KEY_RESUMES   13
 #ifndef WITHOUT
 #define WITHOUT 0
 #endif
@@ -55,11 +56,13 @@ byte answered_age[2] = LONG; /* of the last request that each leader has answere
 byte epoch;		      /* of its short lease, while it leads; 0 = none */
 byte last_epoch;
 bool expired, sent_is_void;
+bool lease_is_kept; /* while it is fenced */
 
 /* ---- the others. Two members can lead, in any order. ---- */
 byte seen_version, seen_age;
 byte heard_age[2] = LONG;
 byte revoked_epoch;
+bool leader_key_is_deleted;
 
 /* The age of a datagram since the request was sent; NO_LIMIT = none. */
 byte request_age = NO_LIMIT, answer_age = NO_LIMIT;
@@ -113,6 +116,8 @@ inline send(new_length, new_watcher)
 
 inline forget_write() { clear(sent); sent_age = 0; gap_since_sent = false; sent_is_void = false; response = false }
 
+inline end_short_lease() { epoch = 0; expired = false; lease_is_kept = false; leader_key_is_deleted = false }
+
 active proctype holder()
 {
 	do
@@ -123,7 +128,7 @@ active proctype holder()
 	:: d_step { response && !sent_is_void ->
 		promise_left = (sent.length != 0 -> left_of(sent.length, sent_age) : NO_LIMIT);
 		watched = (gap_since_sent -> 0 : sent.length); watcher = sent.watcher;
-		has_address = promise_left != 0 && !expired;
+		has_address = promise_left != 0 && !expired; lease_is_kept = expired;
 		forget_write(); one_address()
 	}
 	/* The write times out. */
@@ -146,11 +151,12 @@ active proctype holder()
 	}
 	/* As the leader, it begins a short lease, lets it expire, and ends it. */
 	:: d_step { epoch == 0 && last_epoch < 2 && promise_left == NO_LIMIT && sent.length == 0 -> last_epoch++; epoch = last_epoch }
-	:: d_step { epoch != 0 && !expired ->
-		expired = true; has_address = false;
-		sent_is_void = KEEP(EXPIRY_VOIDS_THE_RESPONSE, sent.version != 0, false)
+	:: d_step { epoch != 0 && !expired -> expired = true; lease_is_kept = has_address; has_address = false }
+	/* It writes the leader key again, or learns that the key is lost. */
+	:: d_step { epoch != 0 && KEEP(ONLY_A_KEPT_KEY_RESUMES, !leader_key_is_deleted, true) ->
+		has_address = has_address || lease_is_kept; end_short_lease(); one_address()
 	}
-	:: d_step { epoch != 0 -> epoch = 0; expired = false }
+	:: d_step { expired -> sent_is_void = KEEP(LOSS_VOIDS_THE_RESPONSE, sent.version != 0, false); end_short_lease() }
 	od
 }
 
@@ -170,7 +176,7 @@ active proctype others()
 		KEEP(WAIT_AFTER_EACH_WRITE, seen_age >= wait_length, true) -> take_of = seen_version
 	}
 	/* peer_lease.pml shows that the leader key of an epoch is deleted only after its expiry. */
-	:: d_step { expired -> revoked_epoch = epoch }
+	:: d_step { expired -> revoked_epoch = epoch; leader_key_is_deleted = true }
 	:: d_step { revoked_epoch != 0 && KEEP(RELEASE_COMPARES_EPOCH, key.epoch == revoked_epoch, true) ->
 		take_of = key.version; revoked_epoch = 0
 	}

@@ -87,8 +87,9 @@ struct sim_config {
 	bool service_checks;
 	bool forecasts;						   /* the members publish them */
 	enum { SIM_VIP_NONE, SIM_VIP_LEADER, SIM_VIP_POOLER } vip; /* what it follows */
-	bool short_copies; /* what is rewound is consistent only with WAL of its leader */
-	bool unkind;	   /* faults/unkind.c */
+	bool quick_reloads; /* no reload of PostgreSQL takes seconds */
+	bool short_copies;  /* what is rewound is consistent only with WAL of its leader */
+	bool unkind;	    /* faults/unkind.c */
 	int64_t duration_ms, heal_ms;
 	unsigned loss_per_mille, dup_per_mille, unanswered_per_mille;
 	int64_t net_delay_ms;
@@ -267,6 +268,7 @@ void vip_profile(struct sim *s, uint64_t seed);
 void vip_fault(struct sim *s, const struct sim_fault *f, bool begin);
 void vip_follow(struct sim *s, int node); /* after each event of its worker */
 void vip_event(struct sim *s, const struct sim_event *ev);
+void vip_process_stops(struct sim *s, int node);
 void vip_worker_gone(struct sim *s, int node);
 enum dcs_outcome vip_key_write(struct sim *s, struct sim_op *op);
 void vip_check_served(struct sim *s); /* several times a second */

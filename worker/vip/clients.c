@@ -126,10 +126,17 @@ static void wake_round(struct vip *v, int64_t now_ms)
 
 /* ---- each turn ---- */
 
+static void stop_sending(struct vip_clients *cl)
+{
+	client_sender_stop(&cl->own);
+	client_set_done(&cl->own.set);
+}
+
 static void begin_holding(struct vip *v, int64_t now_ms)
 {
 	struct vip_clients *cl = &v->clients;
 	cl->holds = true;
+	stop_sending(cl);
 	cl->own = (struct client_sender){ .g = v->g, .vip = ip_of(v) };
 	cl->stamp = 0;
 	cl->warned = false;
@@ -137,14 +144,19 @@ static void begin_holding(struct vip *v, int64_t now_ms)
 	cl->rounds = 0;
 }
 
-/* The server may close connections while the address is away, and their clients do not hear that.
- * So this member keeps its own list, in case the address comes back. */
-static void end_holding(struct vip_clients *cl)
+/* A last list has the clients that were just logging in. The server may close connections while the
+ * address is away, and their clients do not hear that. So this member keeps a copy of its list, in
+ * case the address comes back. */
+static void end_holding(struct vip *v)
 {
+	static const struct client_set none;
+	struct vip_clients *cl = &v->clients;
+	AUTO(client_set) copy = { 0 };
 	cl->holds = false;
-	client_sender_stop(&cl->own);
-	client_lists_take(&cl->earlier, cl->own.holder_id, &cl->own.set);
-	client_set_done(&cl->own.set);
+	scan_connections(v);
+	client_sender_follow(&cl->own, v->store->c);
+	(void)client_set_add_all(&copy, &cl->own.set, &none, LIMIT_VIP_CLIENTS);
+	client_lists_take(&cl->earlier, cl->own.holder_id, &copy);
 }
 
 int64_t vip_clients_follow(struct vip *v, int64_t now_ms)
@@ -154,7 +166,7 @@ int64_t vip_clients_follow(struct vip *v, int64_t now_ms)
 	if (holds && !cl->holds)
 		begin_holding(v, now_ms);
 	else if (!holds && cl->holds)
-		end_holding(cl);
+		end_holding(v);
 	client_lists_expire(&cl->earlier, &v->store->c->vip, now_ms);
 	if (!holds)
 		return INT64_MAX;
@@ -171,7 +183,8 @@ int64_t vip_clients_follow(struct vip *v, int64_t now_ms)
 
 void vip_clients_forget(struct vip *v)
 {
-	end_holding(&v->clients);
+	v->clients.holds = false;
+	stop_sending(&v->clients);
 	client_lists_done(&v->clients.earlier);
 }
 

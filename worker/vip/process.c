@@ -66,6 +66,15 @@ static void take_state(struct vip *v, const struct msg_vip *state)
 		set_failure(v, failed ? state->failure : "");
 }
 
+static void take_lapse(struct vip *v)
+{
+	log_warning("the virtual IP has disappeared from this machine, probably because the agent "
+		    "was stalled address=%s",
+		v->set.address);
+	vip_take_lapse(&v->lease);
+	stale_page(v->g);
+}
+
 static void on_response(struct loop *loop, int fd, short revents, void *arg)
 {
 	struct vip *v = arg;
@@ -75,9 +84,11 @@ static void on_response(struct loop *loop, int fd, short revents, void *arg)
 	(void)revents;
 	enum err_code rc = ipc_recv(fd, ROLE_VIP, ROLE_WORKER, &v->g->link.rx, &m, &err);
 	const struct msg_vip *state = rc == ERR_OK ? m.payload : NULL;
-	if (state != NULL && state->op == v->link.op &&
-		ipc_str_ok(state->failure, sizeof(state->failure)) &&
-		ipc_str_ok(state->interface, sizeof(state->interface)))
+	if (state != NULL && state->op == VIP_LAPSED)
+		take_lapse(v);
+	else if (state != NULL && state->op == v->link.op &&
+		 ipc_str_ok(state->failure, sizeof(state->failure)) &&
+		 ipc_str_ok(state->interface, sizeof(state->interface)))
 		take_state(v, state);
 	else if (rc != ERR_AGAIN)
 		lose(v, "pgregent-vip has exited");
@@ -113,13 +124,16 @@ bool vip_link_ready(struct vip *v, int64_t now_ms, int64_t *wake_ms)
 	return false;
 }
 
-void vip_link_order(struct vip *v, uint32_t op, int64_t until_ms)
+void vip_link_order(struct vip *v, const struct vip_plan *plan)
 {
-	struct msg_vip order = { .op = op, .present = VIP_CONTESTED, .until_ms = until_ms };
+	struct msg_vip order = { .op = plan->order,
+		.present = VIP_CONTESTED,
+		.until_ms = plan->until_ms,
+		.lifetime_max_s = plan->lifetime_max_s };
 	struct err err = ERR_INIT;
 	memcpy(order.address, v->set.address, sizeof(order.address));
 	memcpy(order.interface, v->set.interface, sizeof(order.interface));
-	v->link.op = op;
+	v->link.op = plan->order;
 	v->link.ordered_ms = clock_boot_ms();
 	if (ipc_send(v->link.fd, MSG_VIP_ORDER, 0, &order, NULL, 0, NULL, 0, &err) != ERR_OK)
 		lose(v, "pgregent-vip has exited");

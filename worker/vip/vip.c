@@ -1,9 +1,13 @@
 /* See vip.h. Worker process. */
 #include "worker/vip/vip.h"
 
+#include <string.h>
+
 #include "common/core/clock.h"
+#include "common/core/log.h"
 #include "common/core/minmax.h"
 #include "common/core/rng.h"
+#include "common/core/runfile.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
 
@@ -97,15 +101,39 @@ void vip_leader_fenced(struct vip *v, int64_t epoch)
 
 /* ---- each turn ---- */
 
+/* The ID is kept until the machine boots, so that a new worker recognizes the key of the previous
+ * one. A copy of the file on another machine has the wrong boot ID. */
+static int64_t holder_id(const struct vip *v)
+{
+	static const char file_name[] = "vip-holder";
+	const char *dir = v->g->welcome.runtime_dir, *boot_id = v->store->boot_id;
+	char line[128];
+	struct rng rng;
+	struct err err = ERR_INIT;
+	int64_t id = 0;
+	AUTO(buf) text = BUF_INIT(sizeof(line));
+	if (boot_id[0] != '\0' && runfile_read(dir, file_name, &text, &err) == ERR_OK &&
+		str_format(line, sizeof(line), "%s ", boot_id) &&
+		str_starts(buf_str(&text), line) &&
+		str_to_i64(buf_str(&text) + strlen(line), &id) && id > 0)
+		return id;
+	rng_seed_random(&rng);
+	id = 1 + (int64_t)rng_below(&rng, 1ULL << 52);
+	if (str_format(line, sizeof(line), "%s %lld", boot_id, (long long)id) &&
+		runfile_write(dir, file_name, line, strlen(line), &err) != ERR_OK)
+		log_warning("could not record this member's ID for the virtual IP, so the next "
+			    "worker may have to wait for the address: %s",
+			err.text);
+	return id;
+}
+
 static void take_settings(struct vip *v)
 {
-	struct rng rng;
-	rng_seed_random(&rng);
 	v->set = v->wanted;
 	vip_clients_forget(v);
 	vip_link_close(v);
 	v->link = (struct vip_link){ .connected = false };
-	v->lease = (struct vip_lease){ .holder_id = 1 + (int64_t)rng_below(&rng, 1ULL << 52) };
+	v->lease = (struct vip_lease){ .holder_id = holder_id(v) };
 	stale_page(v->g);
 	stale_member(v->g);
 }
@@ -134,7 +162,7 @@ void vip_follow(struct vip *v, bool primary_runs)
 	f.takes_order = vip_link_ready(v, now_ms, &wake_ms);
 	struct vip_plan plan = vip_step(&v->lease, &f, now_ms);
 	if (plan.order != 0) {
-		vip_link_order(v, plan.order, plan.until_ms);
+		vip_link_order(v, &plan);
 		(void)vip_link_ready(v, now_ms, &wake_ms);
 	}
 	if (plan.writes || plan.releases_for_other)

@@ -25,7 +25,7 @@ struct vip_link {
 /* clients.c: the connections to the address. */
 struct vip_clients {
 	struct client_lists earlier;
-	bool holds; /* the other fields are used only while this member has the address */
+	bool holds; /* this member has the address; the fields below `own` need that */
 	struct client_sender own;
 	uint64_t stamp; /* of the kernel's table at the last scan */
 	int64_t scanned_ms;
@@ -82,6 +82,6 @@ unsigned vip_clients_request(struct vip *v, const char *body, size_t len, struct
 void vip_link_take(struct vip *v, int fd);
 /* False: no order can be sent now. *wake_ms is then lowered to the end of that wait. */
 bool vip_link_ready(struct vip *v, int64_t now_ms, int64_t *wake_ms);
-void vip_link_order(struct vip *v, uint32_t op, int64_t until_ms);
+void vip_link_order(struct vip *v, const struct vip_plan *plan);
 MUST_USE enum err_code vip_link_wake(struct vip *v, const struct client_set *dead, struct err *err);
 void vip_link_close(struct vip *v);

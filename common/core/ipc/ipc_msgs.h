@@ -283,7 +283,10 @@ struct msg_vip {
 	uint32_t op, present;
 	int64_t until_ms;
 	char address[48], interface[16];
-	char failure[240]; /* "" = none */
+	union {
+		char failure[240];	 /* of a state; "" = none */
+		uint32_t lifetime_max_s; /* of VIP_SET; 0 = no limit */
+	};
 };
 /* Worker -> supervisor: start, replace or stop pgregent-heartbeat (heartbeat_contract.h). */
 struct msg_heartbeat_process {

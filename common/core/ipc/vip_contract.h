@@ -8,6 +8,9 @@ enum vip_op {
 	VIP_SET, /* add the address, or extend its lifetime, so that it is gone before until_ms */
 	VIP_REMOVE,
 	VIP_ANNOUNCE, /* as VIP_ASK, and tell the subnet if this machine has the address */
+	/* A state without an order: the address has disappeared between two renewals. It follows
+	 * only an order with lifetime_max_s, which a worker of an earlier release does not send. */
+	VIP_LAPSED,
 };
 
 /* In `present` of an order: the worker knows this value. In that of a state: the order has worked,

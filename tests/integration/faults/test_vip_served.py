@@ -8,8 +8,9 @@ import time
 import pytest
 
 from basics.util import BUILD, wait_until
-from features.one_address import (VIP, AddressLog, Application, break_pooler, holders, install_authorities, printed_string, switch_over, wait_holder,
-                                  wait_other_holder)
+from failures.paused_machine import pause_machine
+from features.one_address import (VIP, AddressLog, Application, break_pooler, holders, install_authorities, kill_program, printed_string, switch_over,
+                                  wait_holder, wait_other_holder)
 from features.short_lease import wait_short_lease
 from members.released import BUILT, install, require_release
 from namespaces.machines import CONFIG, create_application, etcdctl, machines_on_bridge, wait_cluster
@@ -176,6 +177,65 @@ def test_a_new_worker_removes_an_address_that_is_not_its_own(machines):
     leader.ok("pkill", "-KILL", "-x", "pgregent-worker")
     wait_until(lambda: leader not in holders(machines), 30, "the fenced leader removes the address", every=0.2)
     wait_other_holder(machines, leader)
+
+
+def lifetime_s(m):
+    """Of the address in the kernel, or None without the address."""
+    found = [a for link in json.loads(m.ok("ip", "-json", "address")) for a in link["addr_info"] if a.get("local") == VIP]
+    return found[0]["valid_life_time"] if found else None
+
+
+def test_the_address_of_a_frozen_agent_ends_before_its_short_lease(machines):
+    leader = start_cluster(machines, 60, "--vip", VIP, "--fast-failover", "8s")
+    wait_holder(machines, leader, bound=BOUND)
+    log = AddressLog()
+    for m in machines:
+        log.watch(m)
+
+    def wait_short_lifetime():
+        wait_short_lease(leader, 2)
+        wait_until(lambda: (lifetime_s(leader) or 60) <= 5, BOUND, lambda: f"a short lifetime: {lifetime_s(leader)}", every=0.2)
+    for program in ("pgregent-worker", "pgregent-vip"):
+        wait_short_lifetime()
+        kill_program(leader, program)
+    wait_short_lifetime()
+    assert "has disappeared" not in leader.logged() and leader.logged().count("event=vip_added") == 1
+
+    leader.ok("ip", "address", "delete", VIP + "/32", "dev", "eth0")
+    wait_until(lambda: "the virtual IP has disappeared" in leader.logged() and lifetime_s(leader), BOUND, "the address is added again", every=0.2)
+
+    # The lease of the address lasts for most of a minute, and the frozen machine's kernel answers ARP.
+    wait_short_lifetime()
+    pause_machine(leader, 15)
+    wait_other_holder(machines, leader)
+    assert not any("the address is in use" in m.logged() for m in machines) and log.overlaps() == []
+
+
+def test_a_new_worker_without_the_dcs_demotes_and_gets_the_address_back(machines):
+    leader = start_cluster(machines, 20, "--vip", VIP, "--fast-failover", "off")
+    wait_holder(machines, leader, bound=BOUND)
+
+    def ask(path):
+        return leader.run("curl", "-sk", f"https://{leader.address}:8008{path}").stdout
+
+    def holder_id():
+        return json.loads(base64.b64decode(etcdctl(leader, "get", "/service/main/vip")["kvs"][0]["value"]))["id"]
+    before = holder_id()
+    for m in machines:
+        m.ok("nft", "add table inet test; add chain inet test input { type filter hook input priority 0; }; "
+                    "add rule inet test input iifname eth0 tcp dport { 2222, 2322 } drop")
+    kill_program(leader, "pgregent-worker")
+    wait_until(lambda: "starting after demotion ended" in leader.logged(), BOUND, "the leader runs as a standby", every=0.5)
+    assert "first view of the cluster" not in leader.logged().split("incarnation=2")[-1]
+    wait_until(lambda: json.loads(ask("/patroni"))["role"] == "replica", 10, lambda: ask("/patroni"))
+    assert "patroni_primary{scope=\"main\",name=\"%s\"} 0" % leader.name in ask("/metrics")
+
+    for m in machines:
+        m.ok("nft", "delete table inet test")
+    if wait_cluster(machines, "Quorum Standby", BOUND) is not leader:
+        switch_over(machines, leader)
+    wait_holder(machines, leader, bound=BOUND)
+    assert holder_id() == before
 
 
 def test_a_kernel_that_refuses_the_address_is_a_fault_of_its_machine(machines):

@@ -87,7 +87,7 @@ void node_power(struct sim *s, int node, bool on)
 		marks_node_off(s, node);
 		memset(&n->sup, 0, sizeof(n->sup));
 		memset(&n->dm, 0, sizeof(n->dm));
-		n->vip.kernel_ms = 0;
+		n->vip.kernel_ms = n->vip.holder_id = 0;
 		n->vm_paused = false;
 		n->on = false;
 		return;
@@ -145,6 +145,8 @@ void node_kill(struct sim *s, int node, enum sim_proc proc)
 		return;
 	sim_log(s, node, "process %d killed", proc);
 	process_down(&n->procs[proc]);
+	if (proc == PROC_SUP)
+		vip_process_stops(s, node);
 	if (proc == PROC_SUP || proc == PROC_WORKER)
 		vip_worker_gone(s, node);
 	if (n->patroni) {

@@ -175,6 +175,8 @@ struct sim_short_lease {
 /* Times are local, except disturbed_ms. */
 struct sim_vip_machine {
 	int64_t kernel_ms, timer_ms; /* when the kernel removes the address, and pgregent-vip */
+	int64_t lifetime_max_ms;     /* while pgregent-vip renews the lifetime; else 0 */
+	int64_t holder_id;	     /* in the runtime directory */
 	int64_t disturbed_ms;	     /* when the worker or pgregent-vip last did not run */
 	bool link_down, pooler_down, hangs;
 };

@@ -23,7 +23,18 @@ static void end_timer(struct sim *s, int node)
 {
 	struct sim_vip_machine *m = &s->nodes[node].vip;
 	m->kernel_ms = is_present(s, node) ? m->kernel_ms : 0;
-	m->timer_ms = 0;
+	m->timer_ms = m->lifetime_max_ms = 0;
+}
+
+/* Only a process that exits by itself gives the address the whole time of its order. */
+void vip_process_stops(struct sim *s, int node)
+{
+	struct sim_vip_machine *m = &s->nodes[node].vip;
+	if (m->lifetime_max_ms != 0)
+		m->kernel_ms = min64(
+			m->kernel_ms, node_clock(s, node) + m->lifetime_max_ms * 3 / 4 +
+					      sim_range(&s->rng, 0, m->lifetime_max_ms / 4 + 1000));
+	end_timer(s, node);
 }
 
 void vip_worker_gone(struct sim *s, int node)
@@ -104,6 +115,8 @@ static void carry_out(struct sim *s, int node, const struct vip_plan *plan)
 	if (n->vip.hangs)
 		return;
 	bool failed = plan->order == VIP_SET && set_address(s, node, plan->until_ms);
+	if (plan->order == VIP_SET && !failed)
+		n->vip.lifetime_max_ms = plan->lifetime_max_s * 1000LL;
 	if (plan->order == VIP_ANNOUNCE && is_present(s, node))
 		(void)check_alone(s, node);
 	if (plan->order == VIP_REMOVE) {
@@ -123,6 +136,7 @@ static void carry_out(struct sim *s, int node, const struct vip_plan *plan)
 static void lose_process(struct sim *s, int node)
 {
 	struct sim_vip_worker *w = &s->nodes[node].w.vip;
+	vip_process_stops(s, node);
 	vip_worker_gone(s, node);
 	vip_take_process_loss(&w->lease, node_clock(s, node));
 	w->order = 0;
@@ -183,8 +197,10 @@ void vip_follow(struct sim *s, int node)
 	if (s->cfg.vip == SIM_VIP_NONE || !n->on || !n->procs[PROC_WORKER].alive)
 		return;
 	int64_t now_ms = node_clock(s, node);
+	if (n->vip.holder_id == 0)
+		n->vip.holder_id = (int64_t)n->procs[PROC_WORKER].incarnation << 8 | (node + 1);
 	if (w->lease.holder_id == 0)
-		w->lease.holder_id = (int64_t)n->procs[PROC_WORKER].incarnation << 8 | (node + 1);
+		w->lease.holder_id = n->vip.holder_id;
 	if (w->order != 0 && now_ms >= w->ordered_ms + RESPONSE_MS)
 		lose_process(s, node);
 	enum vip_offer offer = w->lease.offer;
@@ -313,7 +329,7 @@ void vip_fault(struct sim *s, const struct sim_fault *f, bool begin)
 	} else if (f->kind == FAULT_POOLER_DOWN) {
 		n->vip.pooler_down = begin;
 	} else if (f->kind == FAULT_STOP_VIP && begin) {
-		end_timer(s, f->hit);
+		vip_process_stops(s, f->hit);
 		n->vip.hangs = n->procs[PROC_WORKER].alive;
 	} else if (f->kind == FAULT_KILL_VIP && n->procs[PROC_WORKER].alive) {
 		lose_process(s, f->hit);

@@ -8,6 +8,7 @@
  *   empty 0|1 (no cluster yet)  bootstrap 0|1 (members could make one)  custom 0|1 (from a backup)
  *   standby 0|1  remote 0|1  archiving 0|1    no_leader 0|1 (replicas from a backup)
  *   short_copies 0|1 (what was rewound needs WAL of its leader)
+ *   quick_reloads 0|1 (otherwise one reload of PostgreSQL in 32 takes seconds)
  *   forecasts 0|1 (the members publish them, and they are compared with the outcome)
  *   logical_slots 0|1    patroni NODE (it runs Patroni's rules; asynchronous clusters only)
  *   auto 0|1 (fast_failover: auto)    expect lease S (what it has chosen at the end; 0 = off)
@@ -46,7 +47,7 @@ struct sim_scenario {
 	int64_t heal_ms, end_ms;
 	uint64_t first_seed;
 	bool empty; /* no cluster yet */
-	bool logical_slots, short_copies, unkind, forecasts;
+	bool logical_slots, short_copies, quick_reloads, unkind, forecasts;
 	bool remote, archiving; /* another site; a demoted leader keeps its key */
 	struct sim_fault faults[SIM_FAULTS];
 	unsigned fault_count;

@@ -141,7 +141,7 @@ void pg_set_ssn(struct sim *s, int node, struct sim_ssn ssn)
 				: " (none)");
 	/* Mostly at once; behind another reload it takes seconds. */
 	uint64_t mixed = ((uint64_t)s->now_ms * 8 + (uint64_t)node) * 0x9e3779b97f4a7c15u;
-	int64_t ms = (mixed >> 32) % 32 == 0
+	int64_t ms = (mixed >> 32) % 32 == 0 && !s->cfg.quick_reloads
 			     ? 1000 + (int64_t)((mixed >> 40) % (PG_RELOAD_MAX_MS - 1000))
 			     : 5 + (int64_t)((mixed >> 40) % 46);
 	sim_at(s, s->now_ms + ms, EV_PG_RELOAD, node, 0, 0, NULL);

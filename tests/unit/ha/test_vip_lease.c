@@ -26,7 +26,7 @@ static struct scene {
 	int64_t now_ms;
 	bool present, link_down, in_use, dcs_down;
 	bool b_answers, b_asks; /* its heartbeat */
-	unsigned writes;
+	unsigned writes, lifetime_max_s;
 	/* The first time of each since START_MS, and the number of announcements. */
 	int64_t took_ms, released_ms, added_ms, removed_ms;
 	unsigned announcements;
@@ -75,6 +75,7 @@ static void carry_out(const struct vip_plan *plan, int64_t from_ms)
 	bool before = scene.present, refused = !before && scene.in_use && plan->order == VIP_SET;
 	if (plan->order == VIP_REMOVE || (plan->order == VIP_SET && !scene.link_down && !refused))
 		scene.present = plan->order == VIP_SET;
+	scene.lifetime_max_s = plan->order == VIP_SET ? plan->lifetime_max_s : scene.lifetime_max_s;
 	note(&scene.added_ms, !before && scene.present, from_ms);
 	note(&scene.removed_ms, before && !scene.present, from_ms);
 	scene.announcements += plan->order == VIP_SET || plan->order == VIP_ANNOUNCE;
@@ -371,7 +372,7 @@ static void only_the_watcher_takes_the_address_of_a_silent_replica(void **state)
 	}
 }
 
-static void a_response_from_before_the_fence_adds_no_address(void **state)
+static void a_response_from_before_the_loss_of_the_leader_key_adds_no_address(void **state)
 {
 	(void)state;
 	begin("a", true);
@@ -381,11 +382,99 @@ static void a_response_from_before_the_fence_adds_no_address(void **state)
 	scene.arming.expired = true;
 	run_for(100);
 	assert_false(scene.present);
+	scene.keeper = (struct keeper){ .phase = KEEPER_IDLE };
 	scene.arming.expired = false;
+	run_for(100);
 	scene.dcs_down = true;
 	vip_take_outcome(&scene.l, ++scene.c.vip.version, scene.now_ms);
 	run_for(3000);
 	assert_int_equal(scene.added_ms, NEVER);
+}
+
+static void a_fenced_leader_that_has_kept_its_key_needs_no_write(void **state)
+{
+	(void)state;
+	begin("a", false);
+	run_for(1000);
+	scene.arming.expired = true;
+	run_for(500);
+	assert_true(scene.removed_ms == 0 && scene.writes == 0);
+	scene.arming.expired = false;
+	scene.dcs_down = true;
+	run_for(500);
+	assert_int_equal(scene.added_ms, 0);
+}
+
+static void a_release_that_fails_is_repeated(void **state)
+{
+	(void)state;
+	for (int64_t outage_ms = 5000; outage_ms < 2 * LEASE_MS; outage_ms += LEASE_MS) {
+		begin("a", false);
+		run_for(1000);
+		scene.keeper = (struct keeper){ .phase = KEEPER_IDLE };
+		scene.dcs_down = true;
+		run_for(outage_ms);
+		scene.dcs_down = false;
+		run_for(10000);
+		assert_int_equal(scene.writes, outage_ms < LEASE_MS);
+		assert_true(scene.c.vip.released == (outage_ms < LEASE_MS));
+	}
+}
+
+static void a_new_worker_knows_the_key_without_the_address(void **state)
+{
+	static const struct {
+		const char *name, *leader;
+		int64_t holder_id, added_ms, released_ms;
+	} rows[] = {
+		{ "it leads", "a", MY_ID, 0, NEVER },
+		{ "another member leads", "b", MY_ID, NEVER, 0 },
+		{ "the key of a namesake", "a", 2, LEASE_MS, NEVER },
+	};
+	(void)state;
+	for (unsigned i = 0; i < ARRAY_LEN(rows); i++) {
+		begin(rows[i].leader, false);
+		held_by_b(0);
+		str_copy_or_empty(scene.c.vip.member, sizeof(scene.c.vip.member), "a");
+		scene.c.vip.holder_id = rows[i].holder_id;
+		run_for(30000);
+		if (scene.added_ms != rows[i].added_ms || scene.released_ms != rows[i].released_ms)
+			fail_msg("%s: added %lld, released %lld", rows[i].name,
+				(long long)scene.added_ms, (long long)scene.released_ms);
+	}
+}
+
+static void the_lifetime_is_shorter_than_the_short_lease(void **state)
+{
+	static const int64_t rows[][2] = { { 1000, 1 }, { 3000, 2 }, { 1500, 1 }, { 8000, 5 },
+		{ 0, 0 } };
+	(void)state;
+	begin("a", false);
+	for (unsigned i = 0; i < ARRAY_LEN(rows); i++) {
+		scene.arming.lease.lease_ms = rows[i][0];
+		run_for(10);
+		assert_int_equal(scene.lifetime_max_s, rows[i][1]);
+	}
+	begin_as_watched_replica();
+	assert_int_equal(scene.lifetime_max_s, 1);
+}
+
+static void the_address_is_set_again_after_a_lapse_and_by_a_new_process(void **state)
+{
+	(void)state;
+	begin("a", false);
+	scene.arming.lease.lease_ms = 1500;
+	run_for(10);
+	scene.present = false;
+	vip_take_lapse(&scene.l);
+	assert_false(vip_has_address(&scene.l, scene.now_ms));
+	run_for(10);
+	assert_int_equal(scene.added_ms, 0);
+
+	scene.lifetime_max_s = 0;
+	vip_take_process_loss(&scene.l, scene.now_ms);
+	run_for(10);
+	assert_int_equal(scene.lifetime_max_s, 1);
 }
 
 static void a_dcs_without_keys_may_have_had_a_patient_lease(void **state)
@@ -438,7 +527,12 @@ int main(void)
 		cmocka_unit_test(an_address_that_is_in_use_for_a_moment_is_added_soon),
 		cmocka_unit_test(a_replica_needs_either_the_leader_or_the_dcs),
 		cmocka_unit_test(only_the_watcher_takes_the_address_of_a_silent_replica),
-		cmocka_unit_test(a_response_from_before_the_fence_adds_no_address),
+		cmocka_unit_test(a_response_from_before_the_loss_of_the_leader_key_adds_no_address),
+		cmocka_unit_test(a_fenced_leader_that_has_kept_its_key_needs_no_write),
+		cmocka_unit_test(a_release_that_fails_is_repeated),
+		cmocka_unit_test(a_new_worker_knows_the_key_without_the_address),
+		cmocka_unit_test(the_lifetime_is_shorter_than_the_short_lease),
+		cmocka_unit_test(the_address_is_set_again_after_a_lapse_and_by_a_new_process),
 		cmocka_unit_test(a_gap_in_the_answers_gives_a_new_promise_at_once),
 		cmocka_unit_test(a_replica_keeps_its_promise_and_then_rests),
 		cmocka_unit_test(a_dcs_without_keys_may_have_had_a_patient_lease),

@@ -206,11 +206,26 @@ static void adopt(struct turn *t)
 		l->holder_id = key->holder_id;
 }
 
-/* A write without a response shows later in the key. A DCS that has lost its keys gets this one
- * again, and the others wait for a whole lease before they take a missing key. */
+/* The other members release the key for a fenced leader, but only after they have deleted its
+ * leader key. So the lease goes on if this member ends its short lease without losing that key. */
+static void observe_fence(struct turn *t)
+{
+	struct vip_lease *l = t->l;
+	bool is_fenced = t->f->arming->expired;
+	if ((is_fenced || l->was_fenced) && t->f->keeper->phase != KEEPER_HOLDING) {
+		l->until_ms = 0;
+		l->sent_is_void = l->writing;
+	}
+	l->was_fenced = is_fenced;
+}
+
+/* A write without a response shows later in the key, and so does that of a previous worker, whose
+ * address may still be here. A DCS that has lost its keys gets this one again, and the others wait
+ * for a whole lease before they take a missing key. */
 static bool key_is_mine(const struct vip_lease *l, const struct vip_key *key, int64_t now_ms)
 {
-	return l->version != 0 || (key->version != 0 ? names_me(l, key) : l->until_ms > now_ms);
+	return l->version != 0 ||
+	       (key->version != 0 ? l->inspected && names_me(l, key) : l->until_ms > now_ms);
 }
 
 bool vip_has_duties(const struct vip_lease *l, const struct vip_key *key, int64_t now_ms)
@@ -259,10 +274,10 @@ static int64_t wanted_lease_ms(struct turn *t, struct vip_terms terms)
 static int64_t write_timeout_ms(const struct turn *t, struct vip_terms terms)
 {
 	const struct vip_lease *l = t->l;
-	bool is_plain_renewal = l->version != 0 && vip_terms_equal(terms, l->promise.extended) &&
+	bool is_plain_renewal = l->version != 0 && !l->releasing &&
+				vip_terms_equal(terms, l->promise.extended) &&
 				(terms.watched_ms != 0 || l->promise.until_ms == 0);
-	int64_t short_ms =
-		t->f->follows_pooler && !is_plain_renewal ? vip_promise_ms(t->f->set) : 0;
+	int64_t short_ms = is_plain_renewal ? 0 : vip_promise_ms(t->f->set);
 	int64_t timeout_ms = short_ms != 0 ? short_lease_usable_ms(short_ms) / 2 << l->failures : 0;
 	return timeout_ms < t->f->set->retry_timeout_ms ? timeout_ms : 0;
 }
@@ -365,9 +380,16 @@ void vip_take_state(
 		take_link(l, failed, now_ms);
 }
 
+void vip_take_lapse(struct vip_lease *l)
+{
+	l->present = l->inherited = false;
+	l->ordered_ms = 0;
+}
+
 void vip_take_process_loss(struct vip_lease *l, int64_t now_ms)
 {
 	l->answered = false;
+	l->set_max_s = 0;
 	take_link(l, true, now_ms);
 }
 
@@ -404,6 +426,16 @@ static void remove_address(struct turn *t)
 		t->l->removing = true;
 }
 
+/* The kernel counts whole seconds and removes the address a little late. With two thirds of the
+ * short lease it is still gone before another member adds it. */
+static unsigned lifetime_max_s(const struct turn *t)
+{
+	int64_t short_ms = t->f->arming->lease.lease_ms;
+	if (short_ms == 0 && t->l->promise.until_ms != 0)
+		short_ms = vip_promise_ms(t->f->set);
+	return short_ms != 0 ? (unsigned)max64(short_ms * 2 / 3 / 1000, 1) : 0;
+}
+
 /* A patient lease does not lengthen the lifetime. If all processes of the agent die, the address
  * stays for that long, and keeps the next holder from adding it. */
 static int64_t address_until_ms(struct turn *t)
@@ -431,7 +463,8 @@ static void keep_address(struct turn *t)
 	int64_t until_ms = address_until_ms(t);
 	bool may_set = until_ms > t->now_ms + 2 * VIP_MARGIN_MS;
 	/* A lifetime has whole seconds. */
-	bool differs = until_ms < l->set_until_ms || until_ms >= l->set_until_ms + 1000;
+	bool differs = until_ms < l->set_until_ms || until_ms >= l->set_until_ms + 1000 ||
+		       lifetime_max_s(t) != l->set_max_s;
 	bool retries = (!l->present || l->set_failed) && l->link_failed_ms == 0;
 	if (l->must_ask) {
 		(void)order(t, VIP_ASK, 0);
@@ -440,6 +473,7 @@ static void keep_address(struct turn *t)
 		if (!order(t, VIP_SET, differs ? 0 : is_eager ? AGAIN_MS / 2 : RECHECK_MS))
 			return;
 		l->set_until_ms = t->plan.until_ms = until_ms;
+		l->set_max_s = t->plan.lifetime_max_s = lifetime_max_s(t);
 		l->gone_ms = max64(l->gone_ms, until_ms);
 	} else {
 		(void)order(t, may_set ? VIP_ANNOUNCE : VIP_ASK,
@@ -463,6 +497,27 @@ static void hold(struct turn *t)
 			    !vip_terms_equal(vip_terms_of(&l->sent), wanted_terms(t)));
 	if (!l->writing && (news || is_due(t, l->write_ms)))
 		write_key(t, false);
+}
+
+static bool may_lead_again(const struct vip_facts *f)
+{
+	return f->arming->expired && f->keeper->phase == KEEPER_HOLDING && !f->withdraws;
+}
+
+/* The next holder waits for the release. So one that fails is repeated until the lease expires. */
+static bool release_is_open(const struct turn *t)
+{
+	return !t->l->releasing || (t->l->failures > 0 && t->now_ms < t->l->release_by_ms);
+}
+
+static void release(struct turn *t)
+{
+	struct vip_lease *l = t->l;
+	l->until_ms = 0;
+	if (!l->releasing)
+		l->release_by_ms = t->now_ms + t->f->c->vip.lease_ms;
+	if (!l->writing && (!l->releasing || is_due(t, l->write_ms)))
+		write_key(t, true);
 }
 
 /* Whether this member may write a key that is not its own, now. */
@@ -511,11 +566,7 @@ static void step_with_key(struct turn *t)
 	observe_offer(t);
 	adopt(t);
 	vip_promise_extend(&l->promise, t->f->set, t->f->heartbeat);
-	/* The other members may release the key from now on, so only a later write counts. */
-	if (t->f->arming->expired) {
-		l->until_ms = 0;
-		l->sent_is_void = l->writing;
-	}
+	observe_fence(t);
 	if (release_for_fenced_leader(t)) {
 		t->plan.wake_ms = t->now_ms;
 		return;
@@ -525,11 +576,10 @@ static void step_with_key(struct turn *t)
 		hold(t);
 	} else if (l->gone_ms != 0) {
 		remove_address(t);
-	} else if (is_mine && !l->releasing) {
-		/* A release that fails is not repeated without end: the lease expires. */
-		l->until_ms = 0;
-		if (!l->writing)
-			write_key(t, true);
+	} else if (is_mine && may_lead_again(t->f)) {
+		/* The lease is kept, so that the address can return with the primary. */
+	} else if (is_mine && release_is_open(t)) {
+		release(t);
 	} else {
 		wait_for_lease(t, wanted);
 	}

@@ -16,7 +16,9 @@
  * leader that runs without the DCS, in failsafe or maintenance mode, may keep the address.
  *
  * With fast_failover the holder also promises to remove the address sooner than the kernel would:
- * a leader when its short lease expires, and a replica as vip_promise.h describes. */
+ * a leader when its short lease expires, and a replica as vip_promise.h describes. A killed or
+ * frozen agent cannot keep that promise, so the kernel gets only two thirds of that time at each
+ * renewal. */
 #pragma once
 #include "common/core/ipc/vip_contract.h"
 #include "worker/ha/lease/arming.h"
@@ -47,7 +49,7 @@ struct vip_facts {
 	bool takes_order;	    /* pgregent-vip runs, and has no open order */
 };
 
-/* A new worker begins with zeros and a random holder_id. */
+/* A new worker begins with zeros and holder_id, which is random for each boot of a machine. */
 struct vip_lease {
 	int64_t holder_id;
 	int64_t started_ms;
@@ -65,6 +67,7 @@ struct vip_lease {
 	int64_t link_failed_ms; /* since when the interface is unusable; 0 = it is usable */
 	int64_t ordered_ms;	/* of the last order */
 	int64_t set_until_ms;	/* of the last VIP_SET */
+	unsigned set_max_s;	/* the same for lifetime_max_s */
 	int64_t gone_ms;	/* the address is gone by then; 0 = it is not this member's */
 
 	/* This member's writes of the key. */
@@ -74,7 +77,9 @@ struct vip_lease {
 	int failures; /* in a row */
 	struct vip_key sent;
 	int64_t sent_ms, sent_until_ms, write_ms; /* write_ms: when the next one is due */
-	bool sent_is_void; /* the short lease has expired since that write was sent */
+	int64_t release_by_ms; /* after a release that has failed, the lease has expired by then */
+	bool was_fenced;       /* the short lease had expired at the last step */
+	bool sent_is_void;     /* others may have released the key since that write was sent */
 	struct vip_promise promise;
 
 	/* The other members. */
@@ -93,6 +98,7 @@ struct vip_lease {
 struct vip_plan {
 	enum vip_op order; /* for pgregent-vip; 0 = none. Pass the response to vip_take_state() */
 	int64_t until_ms;
+	unsigned lifetime_max_s; /* 0 = no limit */
 	/* Write `key` if the DCS has key.version, or lacks the key for 0. Only the outcome of
 	 * `writes` is passed to vip_take_outcome(). */
 	bool writes, releases_for_other;
@@ -105,6 +111,8 @@ struct vip_plan {
 struct vip_plan vip_step(struct vip_lease *l, const struct vip_facts *f, int64_t now_ms);
 void vip_take_state(
 	struct vip_lease *l, enum vip_op order, bool present, bool failed, int64_t now_ms);
+/* The address has disappeared between two of pgregent-vip's renewals. */
+void vip_take_lapse(struct vip_lease *l);
 /* pgregent-vip has exited, does not respond, or cannot be started. */
 void vip_take_process_loss(struct vip_lease *l, int64_t now_ms);
 /* version: the key's new one, or 0 if the write has failed or its outcome is unknown. */

@@ -3,8 +3,10 @@
  * decision. It exits with its worker and leaves the address, which the next worker renews or the
  * kernel removes. */
 #include <linux/capability.h>
+#include <sched.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/mman.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
@@ -15,10 +17,10 @@
 #include "common/core/loop.h"
 #include "common/core/str.h"
 #include "common/core/ipc/vip_contract.h"
+#include "worker/programs/vip/lifetime.h"
 #include "worker/programs/vip/wake.h"
 
 #define WORKER_FD 3
-#define CALL_MS	  200 /* of the margin, for the system call that sets the lifetime */
 
 /* The worker takes a failure of VIP_ASK for a fault of this machine. So a kernel that has refused
  * the address is reported there too, and gets another try after this time. */
@@ -40,8 +42,7 @@ struct rivals {
 struct program {
 	struct loop loop;
 	struct ipc_rx rx;
-	struct msg_vip last; /* the last order that set the address */
-	struct loop_timer expiry;
+	struct lifetime lifetime;
 	struct err refusal;
 	int64_t refused_until_ms;
 	struct rivals rivals;
@@ -60,16 +61,13 @@ static enum err_code check_capabilities(struct err *err)
 		"before it had the section vip");
 }
 
-/* The kernel's own timer does not count the time for which the machine was suspended. */
-static void on_expiry(struct loop *l, void *arg)
+static void on_lapse(void *arg)
 {
+	struct msg_vip state = { .op = VIP_LAPSED };
+	struct err ignored = ERR_INIT;
 	struct program *p = arg;
-	struct address a;
-	struct err err = ERR_INIT;
-	(void)l;
-	if (address_find(&a, p->last.address, p->last.interface, &err) == ERR_OK && a.present &&
-		address_remove(&a, &err) != ERR_OK)
-		fprintf(stderr, "pgregent-vip: %s\n", err.text);
+	if (ipc_send(WORKER_FD, MSG_VIP_STATE, 0, &state, NULL, 0, NULL, 0, &ignored) != ERR_OK)
+		loop_stop(&p->loop);
 }
 
 static void on_frame(struct loop *l, int fd, short revents, void *arg)
@@ -93,10 +91,11 @@ static void on_round(struct loop *l, void *arg)
 {
 	struct program *p = arg;
 	struct rivals *r = &p->rivals;
+	const struct msg_vip *last = &p->lifetime.order;
 	struct err err = ERR_INIT;
 	if (r->fd >= 0) {
 		end_round(p);
-	} else if (address_find(&r->address, p->last.address, p->last.interface, &err) == ERR_OK &&
+	} else if (address_find(&r->address, last->address, last->interface, &err) == ERR_OK &&
 		   r->address.present) {
 		r->rounds_left -= r->rounds_left > 0;
 		r->fd = neighbours_ask(&r->address);
@@ -117,22 +116,15 @@ static enum err_code set(
 	if (!a->present &&
 		(neighbours_check_link(a, err) != ERR_OK || neighbours_probe(a, err) != ERR_OK))
 		return err->code;
-	int64_t lifetime_s = vip_lifetime_s(order->until_ms - clock_boot_ms());
-	if (lifetime_s > 0 && address_set(a, (unsigned)lifetime_s, err) != ERR_OK) {
+	if (lifetime_set(&p->lifetime, order, a, err) != ERR_OK) {
 		p->refusal = *err;
 		p->refused_until_ms = clock_boot_ms() + REFUSAL_MS;
 		return err->code;
 	}
 	p->refused_until_ms = 0;
-	/* The lifetime counts from the system call, which may have been delayed. */
-	if (lifetime_s <= 0 ||
-		vip_lifetime_s(order->until_ms + CALL_MS - clock_boot_ms()) < lifetime_s)
-		return a->present ? address_remove(a, err) : ERR_OK;
-	p->last = *order;
-	if (p->rivals.timer.at_ms == 0)
+	if (a->present && p->rivals.timer.at_ms == 0)
 		loop_timer_set(
 			&p->loop, &p->rivals.timer, clock_boot_ms() + ASK_EVERY_MS, on_round, p);
-	loop_timer_set(&p->loop, &p->expiry, order->until_ms - VIP_MARGIN_MS / 2, on_expiry, p);
 	return ERR_OK;
 }
 
@@ -141,7 +133,7 @@ static enum err_code carry_out(
 {
 	enum err_code rc = address_find(a, order->address, order->interface, err);
 	if (order->op == VIP_REMOVE) {
-		loop_timer_stop(&p->loop, &p->expiry);
+		lifetime_stop(&p->lifetime);
 		end_round(p);
 		p->rivals.rounds_left = 0;
 		return a->present ? address_remove(a, err) : rc == ERR_SYS ? rc : ERR_OK;
@@ -195,17 +187,29 @@ static void on_order(struct loop *l, int fd, short revents, void *arg)
 		loop_stop(l);
 }
 
+/* A late renewal of the lifetime costs the address. Both calls are optional, and the supervisor
+ * logs if this machine refuses them. */
+static void run_before_others(void)
+{
+	struct sched_param lowest = { .sched_priority = 1 };
+	(void)sched_setscheduler(0, SCHED_FIFO | SCHED_RESET_ON_FORK, &lowest);
+	(void)mlockall(MCL_CURRENT);
+}
+
 int main(void)
 {
 	static struct program p;
 	struct err err = ERR_INIT;
 	p.rivals.fd = -1;
+	p.lifetime = (struct lifetime){ .loop = &p.loop, .on_lapse = on_lapse, .arg = &p };
+	run_before_others();
 	log_open("pgregent-vip: ", 2, LOG_INFO);
 	loop_init(&p.loop);
 	bool ok = loop_fd_set(&p.loop, WORKER_FD, POLLIN, on_order, &p, &err) == ERR_OK &&
 		  loop_run(&p.loop, &err) == ERR_OK;
 	if (!ok)
 		fprintf(stderr, "pgregent-vip, which only pgregent starts: %s\n", err.text);
+	lifetime_leave(&p.lifetime);
 	wake_done(&p.waker);
 	loop_done(&p.loop);
 	return !ok;
