@@ -9,7 +9,8 @@ static const char intro[] =
 	"\n"
 	"A member logs each decision with the rule that made it, for example `rule=X45`.\n"
 	"This page explains each rule and what you can do. If that column is empty, no action\n"
-	"is needed. `pgregentctl why X45` prints the same text.\n"
+	"is needed. `pgregentctl why X45` prints the same text, and the\n"
+	"[guarantees](#promises) that the rule upholds.\n"
 	"\n"
 	"The leader holds the *leader key* in the *DCS* and keeps renewing it. The *lease* is\n"
 	"how long the key stays valid without a renewal. `/sync`, `/failsafe`, `/history` and\n"
@@ -21,7 +22,6 @@ static const char intro[] =
 	"Numbered rules and rules with the letters A to O correspond to Patroni's decisions.\n"
 	"Rules with X exist only in pgregent. A name in *italics* is a condition within other\n"
 	"rules. It is never the result of an HA cycle, but may appear in an earlier log line.\n"
-	"The column *keeps* names the [guarantees](#promises) that the rule upholds.\n"
 	"\n"
 	"`make docs` generates this page from `common/model/rules.def`.\n";
 
@@ -38,8 +38,7 @@ static const char promises[] =
 static void print_rule(const struct rule_text *t)
 {
 	const char *mark = t->kind == RULE_KIND_PART ? "*" : "**";
-	printf("| %s%s%s %s | %s | %s | %s |\n", mark, t->name, mark, t->title, t->says, t->act,
-		t->keeps);
+	printf("| %s%s%s %s | %s | %s |\n", mark, t->name, mark, t->title, t->says, t->act);
 }
 
 int main(void)
@@ -56,9 +55,8 @@ int main(void)
 		if (t->kind == RULE_KIND_GROUP && promise)
 			printf("\n## %s\n\n| guarantee | what holds |\n| --- | --- |\n", t->name);
 		else if (t->kind == RULE_KIND_GROUP)
-			printf("\n## %s\n\n| rule | condition and action | what you can do | "
-			       "keeps |\n"
-			       "| --- | --- | --- | --- |\n",
+			printf("\n## %s\n\n| rule | condition and action | what you can do |\n"
+			       "| --- | --- | --- |\n",
 				t->name);
 		else if (promise)
 			printf("| **%s** %s | %s |\n", t->name, t->title, t->says);
