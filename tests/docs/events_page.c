@@ -16,7 +16,7 @@ static const char intro[] =
 	"doctor](#findings-of-doctor)\n"
 	"have the same levels: `info`, `warning` and `critical`.\n"
 	"\n"
-	"A condition is reported when it has held for the time in the column *after*. Words in\n"
+	"A condition is reported at once, or after the time in the column *after*. Words in\n"
 	"capitals stand for [fields](#fields). NAME is the member that reports the entry, and "
 	"SCOPE\n"
 	"its cluster.\n"
@@ -34,8 +34,10 @@ static void print_entry(enum entry_id id, const char *meaning)
 {
 	const struct entry *e = entry_of(id);
 	printf("| `%s` | %s |", e->name, entry_level_word(e->level));
-	if (e->is_condition)
+	if (e->is_condition && e->delay_s > 0)
 		printf(" %d s |", e->delay_s);
+	else if (e->is_condition)
+		printf("  |");
 	if (meaning != NULL)
 		printf(" REASON: %s |", meaning);
 	else
@@ -82,9 +84,9 @@ static void print_check(enum entry_id id)
 	printf("| `%s`", e->name);
 	if (check->alias != NULL)
 		printf(" (alias `%s`)", check->alias);
-	printf(" | %s%s | %s | %s | %s |\n", entry_level_word(e->level),
+	printf(" | %s%s | %s | %s |\n", entry_level_word(e->level),
 		(e->flags & DOCTOR_WARNS) != 0 ? "; for `doctor`, warning" : "", check->when,
-		check->why, check->fix);
+		check->fix);
 }
 
 static void print_checks(void)
@@ -95,10 +97,11 @@ static void print_checks(void)
 	       "check that has the name of a condition looks for the same fault, also before it "
 	       "does\n"
 	       "harm, and whatever `ignore_conditions` says. An alias works wherever a name is "
-	       "taken.\n");
+	       "taken.\n"
+	       "`doctor` also prints why each finding matters.\n");
 #define HEADING(text)                                                                              \
-	printf("\n## %s\n\n| name | level | reported when | why it matters | what to do |\n"       \
-	       "| --- | --- | --- | --- | --- |\n",                                                \
+	printf("\n## %s\n\n| name | level | reported when | what to do |\n"                        \
+	       "| --- | --- | --- | --- |\n",                                                      \
 		text);
 #define FINDING(id, ...)  print_check(FINDING_##id);
 #define CHECK_OF(id, ...) print_check(CONDITION_##id);
