@@ -30,10 +30,10 @@ static const char promises[] =
 	"# Promises\n"
 	"\n"
 	"These guarantees describe what holds when processes die, hang or lose the network.\n"
-	"They have exceptions, which [Guarantees and their exceptions](guarantees.md) lists.\n"
-	"The simulator (`tests/sim`) checks most of them after each simulated event and names\n"
-	"any that is violated. Those that start with `world_` are checked by a state search\n"
-	"over the processes of one node (`tests/unit/guard/README.md`).\n";
+	"They have exceptions, which [Guarantees and their exceptions](guarantees.md) lists.\n";
+
+/* The page ends before this heading, because only the tests name what follows. */
+static const char tests_only[] = "Other properties that the tests check";
 
 static void print_rule(const struct rule_text *t)
 {
@@ -47,6 +47,8 @@ int main(void)
 	fputs(intro, stdout);
 	for (unsigned i = 0; rule_text_at(i) != NULL; i++) {
 		const struct rule_text *t = rule_text_at(i), *next = rule_text_at(i + 1);
+		if (strcmp(t->name, tests_only) == 0)
+			break;
 		bool promise = t->kind == RULE_KIND_PROMISE ||
 			       (next != NULL && next->kind == RULE_KIND_PROMISE);
 		if (promise && !promised)
