@@ -57,8 +57,8 @@ static const struct section sections[] = {
 
 static const char *const when[] = { [ABOUT_RELOAD] = "reload",
 	[ABOUT_NEXT] = "next use",
-	[ABOUT_RESTART] = "restart of PostgreSQL",
-	[ABOUT_AGENT] = "restart of the agent",
+	[ABOUT_RESTART] = "PostgreSQL restart",
+	[ABOUT_AGENT] = "agent restart",
 	[ABOUT_CLUSTER] = "new cluster",
 	[ABOUT_NEVER] = "no effect" };
 
