@@ -88,6 +88,7 @@ static void on_signal(struct sup *s)
 	}
 	helpers_look_for_stops(s);
 	deadlink_look_for_stop(s);
+	vip_process_look_for_stop(s);
 }
 
 static void reap(struct sup *s)

@@ -51,6 +51,14 @@ void vip_process_order(struct sup *s)
 		start(s);
 }
 
+/* With fast_failover the address would expire before the worker misses a response. It notices an
+ * exit at once. */
+void vip_process_look_for_stop(struct sup *s)
+{
+	if (spawn_is_stopped(s->vip.pid))
+		kill(s->vip.pid, SIGKILL);
+}
+
 bool vip_process_reaped(struct sup *s, pid_t pid)
 {
 	if (s->vip.pid == 0 || pid != s->vip.pid)

@@ -13,4 +13,5 @@ struct vip_process {
 };
 
 void vip_process_order(struct sup *s);
+void vip_process_look_for_stop(struct sup *s); /* after SIGCHLD */
 bool vip_process_reaped(struct sup *s, pid_t pid);

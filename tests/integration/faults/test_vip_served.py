@@ -9,8 +9,8 @@ import pytest
 
 from basics.util import BUILD, wait_until
 from failures.paused_machine import pause_machine
-from features.one_address import (VIP, AddressLog, Application, break_pooler, holders, install_authorities, kill_program, printed_string, switch_over,
-                                  wait_holder, wait_other_holder)
+from features.one_address import (VIP, AddressLog, Application, break_pooler, holders, install_authorities, kill_program, lifetime_s, printed_string,
+                                  switch_over, wait_holder, wait_other_holder, wait_renewal)
 from features.short_lease import wait_short_lease
 from members.released import BUILT, install, require_release
 from namespaces.machines import CONFIG, create_application, etcdctl, machines_on_bridge, wait_cluster
@@ -179,14 +179,8 @@ def test_a_new_worker_removes_an_address_that_is_not_its_own(machines):
     wait_other_holder(machines, leader)
 
 
-def lifetime_s(m):
-    """Of the address in the kernel, or None without the address."""
-    found = [a for link in json.loads(m.ok("ip", "-json", "address")) for a in link["addr_info"] if a.get("local") == VIP]
-    return found[0]["valid_life_time"] if found else None
-
-
 def test_the_address_of_a_frozen_agent_ends_before_its_short_lease(machines):
-    leader = start_cluster(machines, 60, "--vip", VIP, "--fast-failover", "8s")
+    leader = start_cluster(machines, 30, "--vip", VIP, "--fast-failover", "8s")
     wait_holder(machines, leader, bound=BOUND)
     log = AddressLog()
     for m in machines:
@@ -194,7 +188,7 @@ def test_the_address_of_a_frozen_agent_ends_before_its_short_lease(machines):
 
     def wait_short_lifetime():
         wait_short_lease(leader, 2)
-        wait_until(lambda: (lifetime_s(leader) or 60) <= 5, BOUND, lambda: f"a short lifetime: {lifetime_s(leader)}", every=0.2)
+        wait_until(lambda: wait_renewal(leader) <= 5, BOUND, lambda: f"a short lifetime: {lifetime_s(leader)}")
     for program in ("pgregent-worker", "pgregent-vip"):
         wait_short_lifetime()
         kill_program(leader, program)
@@ -204,7 +198,7 @@ def test_the_address_of_a_frozen_agent_ends_before_its_short_lease(machines):
     leader.ok("ip", "address", "delete", VIP + "/32", "dev", "eth0")
     wait_until(lambda: "the virtual IP has disappeared" in leader.logged() and lifetime_s(leader), BOUND, "the address is added again", every=0.2)
 
-    # The lease of the address lasts for most of a minute, and the frozen machine's kernel answers ARP.
+    # The lease of the address lasts much longer than the short lease, and the frozen machine's kernel answers ARP.
     wait_short_lifetime()
     pause_machine(leader, 15)
     wait_other_holder(machines, leader)
@@ -223,7 +217,7 @@ def test_a_new_worker_without_the_dcs_demotes_and_gets_the_address_back(machines
     before = holder_id()
     for m in machines:
         m.ok("nft", "add table inet test; add chain inet test input { type filter hook input priority 0; }; "
-                    "add rule inet test input iifname eth0 tcp dport { 2222, 2322 } drop")
+                    + "".join(f"add rule inet test input iifname eth0 tcp {end} {{ 2222, 2322, 2422 }} drop; " for end in ("sport", "dport")))
     kill_program(leader, "pgregent-worker")
     wait_until(lambda: "starting after demotion ended" in leader.logged(), BOUND, "the leader runs as a standby", every=0.5)
     assert "first view of the cluster" not in leader.logged().split("incarnation=2")[-1]

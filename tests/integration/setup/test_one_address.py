@@ -8,7 +8,8 @@ import psycopg2
 import pytest
 
 from basics.util import give_to_pg_user, wait_until
-from features.one_address import VIP, AddressLog, Application, holders, install_authorities, printed_string, wait_holder
+from features.one_address import VIP, AddressLog, Application, holders, install_authorities, printed_string, wait_holder, wait_renewal
+from features.short_lease import wait_short_lease
 from namespaces.machines import CONFIG, STATE, connect, create_application, machines_on_bridge, three_commands, wait_cluster, wait_ok
 from namespaces.own_network import ip
 
@@ -229,9 +230,11 @@ def test_the_address_never_outlives_its_lease(machines, address):
         # No helper's end, and no upgrade, takes the address away.
         for command in (("pkill", "-KILL", "-x", "pgregent-vip"), ("pkill", "-STOP", "-x", "pgregent-vip"),
                         ("pkill", "-KILL", "-x", "pgregent-worker"), ("pgregentctl", "upgrade")):
+            wait_short_lease(leader, 2)
             before = helper()
             leader.ok(*command)
-            wait_until(lambda: helper() not in ("", before) and "valid_lft 6sec" in leader.ok("ip", "address"), 30, f"a renewal after {command}")
+            wait_until(lambda: helper() not in ("", before), 30, f"a new pgregent-vip after {command}")
+            wait_renewal(leader, address)
         assert app.errors == [] and len(log.spans) == 1
         assert with_network_capabilities(leader, "CapEff") == with_network_capabilities(leader, "CapAmb") == {"pgregent-vip"}
 

@@ -1,6 +1,7 @@
 """What an application sees of a cluster of pgregent init: who has the virtual IP, and a client with a printed connection string."""
 import contextlib
 import itertools
+import json
 import os
 import re
 import shutil
@@ -34,6 +35,21 @@ def wait_holder(machines: list[Machine], holder: Machine, address: str = VIP, bo
 
 def wait_other_holder(machines: list[Machine], former: Machine, address: str = VIP) -> Machine:
     return wait_until(lambda: (now := holders(machines, address)) and former not in now and now[0], BOUND, "another holder", every=0.2)
+
+
+def lifetime_s(m: Machine, address: str = VIP) -> int:
+    """What the kernel has left of it, or 0 without the address."""
+    links = json.loads(m.ok("ip", "-json", "address"))
+    return max((a["valid_life_time"] for link in links for a in link["addr_info"] if a.get("local") == address), default=0)
+
+
+def wait_renewal(m: Machine, address: str = VIP) -> int:
+    """Returns the lifetime. Without a renewal, the kernel would count it down within a second."""
+    def renewed() -> int:
+        before = lifetime_s(m, address)
+        time.sleep(1.1)
+        return after if (after := lifetime_s(m, address)) >= before else 0
+    return wait_until(renewed, BOUND, f"{m.name} renews the lifetime of {address}")
 
 
 def kill_program(m: Machine, name: str) -> None:
