@@ -38,8 +38,8 @@ def holder_of(c: Cluster) -> Machine:
 
 
 def prepare(c: Cluster, app: Application, leader: Machine) -> Outcome:
-    """The agents move the leadership of etcd off the primary's machine too, but at most once a minute."""
-    c.place_etcd_leader(c.others(leader))
+    """The agents move the leadership of etcd off the machines of the primary and the address too, but at most once a minute."""
+    c.place_etcd_leader([m for m in c.others(leader) if m not in holders(c.machines)])
     outcome = Outcome(lease_ms=c.arm(leader))
     app.wait_commits()
     return outcome

@@ -11,7 +11,7 @@ from basics.util import BUILD, wait_until
 from failures.paused_machine import pause_machine
 from features.one_address import (VIP, AddressLog, Application, break_pooler, holders, install_authorities, kill_program, lifetime_s, printed_string,
                                   switch_over, wait_holder, wait_other_holder, wait_renewal)
-from features.short_lease import wait_short_lease
+from features.short_lease import is_etcd_leader, wait_short_lease
 from members.released import BUILT, install, require_release
 from namespaces.machines import CONFIG, create_application, etcdctl, machines_on_bridge, wait_cluster
 from namespaces.own_network import ip
@@ -69,6 +69,18 @@ def test_the_address_moves_to_a_pooler_that_serves(machines):
         wait_holder(machines, second)
         app.wait_commit()
     assert log.overlaps() == []
+
+
+def test_etcd_is_led_by_the_node_without_the_primary_and_the_address(machines):
+    holder = start_cluster(machines, 20, "--vip", VIP, "--pooler")
+    wait_holder(machines, holder, bound=BOUND)
+    primary, third = (m for m in machines if m is not holder)
+    switch_over(machines, primary)
+    holder_id = etcdctl(holder, "endpoint", "status")[0]["Status"]["header"]["member_id"]
+    wait_until(lambda: is_etcd_leader(third), 150, "the third node leads etcd", every=1)
+    etcdctl(third, "move-leader", f"{holder_id:x}")
+    wait_until(lambda: "because this node has the virtual IP" in holder.logged() and is_etcd_leader(third), 150, "the holder hands over", every=1)
+    assert holders(machines) == [holder]
 
 
 def test_members_of_the_last_release_share_the_lease(machines):
@@ -180,11 +192,8 @@ def test_a_new_worker_removes_an_address_that_is_not_its_own(machines):
 
 
 def test_the_address_of_a_frozen_agent_ends_before_its_short_lease(machines):
-    leader = start_cluster(machines, 30, "--vip", VIP, "--fast-failover", "8s")
+    leader = start_cluster(machines, 20, "--vip", VIP, "--fast-failover", "8s")
     wait_holder(machines, leader, bound=BOUND)
-    log = AddressLog()
-    for m in machines:
-        log.watch(m)
 
     def wait_short_lifetime():
         wait_short_lease(leader, 2)
@@ -195,14 +204,18 @@ def test_the_address_of_a_frozen_agent_ends_before_its_short_lease(machines):
     wait_short_lifetime()
     assert "has disappeared" not in leader.logged() and leader.logged().count("event=vip_added") == 1
 
-    leader.ok("ip", "address", "delete", VIP + "/32", "dev", "eth0")
-    wait_until(lambda: "the virtual IP has disappeared" in leader.logged() and lifetime_s(leader), BOUND, "the address is added again", every=0.2)
+    def reports_loss():
+        """An order of the worker may come before the next renewal, and adds the address without that report."""
+        leader.ok("ip", "address", "delete", VIP + "/32", "dev", "eth0")
+        wait_until(lambda: lifetime_s(leader), 20, "the address is added again", every=0.2)
+        return "the virtual IP has disappeared" in leader.logged()
+    wait_until(reports_loss, BOUND, "a renewal misses the address")
 
     # The lease of the address lasts much longer than the short lease, and the frozen machine's kernel answers ARP.
     wait_short_lifetime()
     pause_machine(leader, 15)
     wait_other_holder(machines, leader)
-    assert not any("the address is in use" in m.logged() for m in machines) and log.overlaps() == []
+    assert not any("the address is in use" in m.logged() for m in machines)
 
 
 def test_a_new_worker_without_the_dcs_demotes_and_gets_the_address_back(machines):

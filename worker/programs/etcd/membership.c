@@ -191,9 +191,34 @@ static bool hand_over(
 	return true;
 }
 
+/* The member that has the virtual IP, or NULL. The text belongs to *key. */
+static const char *vip_holder(struct node *n, const char *base, struct entry *key)
+{
+	char name[4 * LIMIT_NAME];
+	bool is_held = n->managed != NULL && str_format(name, sizeof(name), "%svip", n->prefix) &&
+		       entry_get(n, base, name, key) &&
+		       !json_is_true(json_object_get(key->doc, "released"));
+	return is_held ? json_path_str(key->doc, "member") : NULL;
+}
+
+/* Tries the partners in turn, except for the node of the member `but`, which may be NULL. */
+static bool hand_over_to_any(struct node *n, const char *base, const char *but, const char *why)
+{
+	for (unsigned i = 0; i < n->set.partner_count; i++) {
+		const struct raft_place *to =
+			&n->set.partners[n->aside_turn++ % n->set.partner_count];
+		const char *name = n->managed != NULL ? registry_find(n->managed->registry, "nodes",
+								"raft", to->text)
+						      : NULL;
+		if ((name == NULL || !str_eq(name, but)) && hand_over(n, base, to, why))
+			return true;
+	}
+	return false;
+}
+
 /* After the loss of its own leader etcd gives each lease its whole time again. So that one is
  * better on another machine than the primary, which is lost with it: then nobody need wait longer.
- */
+ * The same holds for a replica that has the virtual IP, if there is a third node. */
 static void step_aside(struct node *n, const char *base)
 {
 	struct member_state m;
@@ -204,16 +229,21 @@ static void step_aside(struct node *n, const char *base)
 		hand_over(n, base, &witness, "fast_failover is on, and it is the witness"))
 		return;
 	AUTO_FREE char *key = b64_encode(n->leader_key, strlen(n->leader_key));
-	AUTO_FREE char *name = b64_encode(n->name, strlen(n->name));
 	json_auto_t *r =
 		ask_etcd(n, base, "/kv/range", json_pack("{s:s}", "key", key), CALL_MS, NULL, 0);
-	const json_t *kv = json_array_get(json_object_get(r, "kvs"), 0);
-	if (!str_eq(json_path_str(kv, "value"), name))
+	const char *value = json_path_str(json_array_get(json_object_get(r, "kvs"), 0), "value");
+	size_t len;
+	AUTO_FREE char *primary = value != NULL ? b64_decode(value, &len) : NULL;
+	AUTO(entry) vip = { .doc = NULL };
+	if (primary == NULL)
 		return;
-	for (unsigned i = 0; i < n->set.partner_count; i++) {
-		if (hand_over(n, base, &n->set.partners[n->aside_turn++ % n->set.partner_count],
-			    "the primary runs on this node"))
-			return;
+	const char *holder = vip_holder(n, base, &vip);
+	if (str_eq(primary, n->name)) {
+		const char *why = "the primary runs on this node";
+		if (!hand_over_to_any(n, base, holder, why) && holder != NULL)
+			(void)hand_over_to_any(n, base, NULL, why);
+	} else if (str_eq(holder, n->name)) {
+		(void)hand_over_to_any(n, base, primary, "this node has the virtual IP");
 	}
 }
 
