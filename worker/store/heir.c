@@ -131,9 +131,11 @@ static void keep_shown(struct store *st, const struct shm *page)
 		struct err err = ERR_INIT;
 		AUTO(buf) text = BUF_INIT(LIMIT_PAGE_DOC);
 		int64_t at_ms = 0;
-		if (shm_doc_read(page, docs[i], &text, &at_ms, NULL, &err) != ERR_OK ||
-			shm_doc_write(&st->g->page, docs[i], buf_str(&text), text.len, at_ms,
-				&err) != ERR_OK)
+		enum err_code rc = shm_doc_read(page, docs[i], &text, &at_ms, NULL, &err);
+		if (rc == ERR_OK)
+			rc = shm_doc_write(
+				&st->g->page, docs[i], buf_str(&text), text.len, at_ms, &err);
+		if (rc != ERR_OK && rc != ERR_NOTFOUND)
 			log_warning(
 				"could not read the previous worker's saved state: document %d: %s",
 				(int)docs[i], err.text);
@@ -147,6 +149,7 @@ void heir_take(struct store *st, struct ha_failsafe_memory *m, const struct shm 
 	/* A first answer of the store that was faster knows more. */
 	if (st->fresh || m->lock_was_held || st->g->page.region == NULL)
 		return;
+	keep_shown(st, page);
 	enum err_code rc = shm_doc_read(page, DOC_HEIR, &text, NULL, NULL, &err);
 	if (rc == ERR_NOTFOUND || (rc == ERR_OK && text.len == 0))
 		return;
@@ -160,7 +163,6 @@ void heir_take(struct store *st, struct ha_failsafe_memory *m, const struct shm 
 	 */
 	st->heir = strdup(buf_str(&text));
 	put(st, st->heir != NULL ? st->heir : "");
-	keep_shown(st, page);
 	log_info("restored /failsafe from the previous worker members=%u rule=X74",
 		st->c->failsafe_count);
 }

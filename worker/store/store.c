@@ -193,17 +193,21 @@ static void on_watch(const struct dcs_watch_event *ev, void *arg)
 	bool was_unlocked = !st->fresh || cluster_unlocked(st->c);
 	bool first = !st->fresh;
 	bool others = !first && cluster_members_differ(st->c, ev->cluster);
-	/* A watch that catches up must not take the view back behind a later read. */
-	if (!first && was_current && ev->cluster->epoch == st->c->epoch &&
-		ev->cluster->revision < st->c->whole_to)
+	/* A watch that catches up must not take the view back behind a later read. It reports each
+	 * change once, so the first snapshot after that also starts an HA cycle. */
+	bool has_lagged = st->watch_lags;
+	st->watch_lags = !first && was_current && ev->cluster->epoch == st->c->epoch &&
+			 ev->cluster->revision < st->c->whole_to;
+	if (st->watch_lags)
 		cluster_free(ev->cluster);
 	else
 		take_snapshot(st, ev->cluster);
 	/* A renewal of a member key is no news; everything that a rule rests on is, and whoever
 	 * comes needs its slot. */
 	bool i_lead = str_eq(st->c->leader, st->g->welcome.name);
-	if (first || others || ev->leader_changed || ev->config_changed || ev->failover_changed ||
-		ev->sync_changed || was_unlocked != cluster_unlocked(st->c) ||
+	if (first || others || has_lagged || ev->leader_changed || ev->config_changed ||
+		ev->failover_changed || ev->sync_changed ||
+		was_unlocked != cluster_unlocked(st->c) ||
 		(ev->members_changed && st->wants_members))
 		turn_want(st->g, "store changed");
 	else if (ev->status_changed && !i_lead)

@@ -47,7 +47,7 @@ struct store {
 	struct cluster *c; /* last snapshot; never NULL */
 	uint64_t serial;   /* of snapshots */
 	bool fresh;	   /* it was read by this worker */
-	bool watch_current, reading;
+	bool watch_current, watch_lags, reading;
 	char lineage[192]; /* lineage.c: the holding of the leader key that was this node's last */
 	/* The holding that the stop record names, "" = none; and whether the key still is that. */
 	char ended_holding[LINEAGE_LINE_BYTES];

@@ -11,6 +11,9 @@
 #include "common/core/str.h"
 #include "common/ext/json.h"
 
+#define ID_FILE	      "vip-holder"
+#define ID_FILE_BYTES 128
+
 static bool settings_differ(const struct vip *v)
 {
 	return !str_eq(v->set.address, v->wanted.address) ||
@@ -102,38 +105,50 @@ void vip_leader_fenced(struct vip *v, int64_t epoch)
 /* ---- each turn ---- */
 
 /* The ID is kept until the machine boots, so that a new worker recognizes the key of the previous
- * one. A copy of the file on another machine has the wrong boot ID. */
-static int64_t holder_id(const struct vip *v)
+ * one. A copy of the file on another machine has the wrong boot ID. Returns 0 if there is none. */
+static int64_t saved_id(const struct vip *v)
 {
-	static const char file_name[] = "vip-holder";
-	const char *dir = v->g->welcome.runtime_dir, *boot_id = v->store->boot_id;
-	char line[128];
-	struct rng rng;
-	struct err err = ERR_INIT;
+	const char *boot_id = v->store->boot_id;
+	size_t len = strlen(boot_id);
+	struct err ignored = ERR_INIT;
 	int64_t id = 0;
-	AUTO(buf) text = BUF_INIT(sizeof(line));
-	if (boot_id[0] != '\0' && runfile_read(dir, file_name, &text, &err) == ERR_OK &&
-		str_format(line, sizeof(line), "%s ", boot_id) &&
-		str_starts(buf_str(&text), line) &&
-		str_to_i64(buf_str(&text) + strlen(line), &id) && id > 0)
-		return id;
-	rng_seed_random(&rng);
-	id = 1 + (int64_t)rng_below(&rng, 1ULL << 52);
-	if (str_format(line, sizeof(line), "%s %lld", boot_id, (long long)id) &&
-		runfile_write(dir, file_name, line, strlen(line), &err) != ERR_OK)
+	AUTO(buf) text = BUF_INIT(ID_FILE_BYTES);
+	bool is_valid =
+		len > 0 &&
+		runfile_read(v->g->welcome.runtime_dir, ID_FILE, &text, &ignored) == ERR_OK &&
+		text.len > len && str_starts(buf_str(&text), boot_id) &&
+		str_to_i64(buf_str(&text) + len + 1, &id);
+	return is_valid && id > 0 ? id : 0;
+}
+
+/* The ID changes when the worker adopts the address and the key of an earlier release. */
+static void save_id(struct vip *v)
+{
+	char line[ID_FILE_BYTES];
+	struct err err = ERR_INIT;
+	if (v->saved_id == v->lease.holder_id)
+		return;
+	v->saved_id = v->lease.holder_id;
+	if (str_format(line, sizeof(line), "%s %lld", v->store->boot_id, (long long)v->saved_id) &&
+		runfile_write(v->g->welcome.runtime_dir, ID_FILE, line, strlen(line), &err) !=
+			ERR_OK)
 		log_warning("could not record this member's ID for the virtual IP, so the next "
 			    "worker may have to wait for the address: %s",
 			err.text);
-	return id;
 }
 
 static void take_settings(struct vip *v)
 {
+	struct rng rng;
+	rng_seed_random(&rng);
+	v->saved_id = saved_id(v);
 	v->set = v->wanted;
 	vip_clients_forget(v);
 	vip_link_close(v);
 	v->link = (struct vip_link){ .connected = false };
-	v->lease = (struct vip_lease){ .holder_id = holder_id(v) };
+	v->lease = (struct vip_lease){ .holder_id = v->saved_id != 0 ? v->saved_id
+								     : 1 + (int64_t)rng_below(&rng,
+										   1ULL << 52) };
 	stale_page(v->g);
 	stale_member(v->g);
 }
@@ -161,6 +176,7 @@ void vip_follow(struct vip *v, bool primary_runs)
 	enum vip_offer offer = v->lease.offer;
 	f.takes_order = vip_link_ready(v, now_ms, &wake_ms);
 	struct vip_plan plan = vip_step(&v->lease, &f, now_ms);
+	save_id(v);
 	if (plan.order != 0) {
 		vip_link_order(v, &plan);
 		(void)vip_link_ready(v, now_ms, &wake_ms);

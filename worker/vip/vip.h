@@ -45,6 +45,7 @@ struct vip {
 	struct vip_link link;
 	struct loop_timer timer;
 	struct vip_lease lease;
+	int64_t saved_id; /* lease.holder_id, as the runtime directory has it */
 	struct vip_clients clients;
 
 	bool shutting_down;

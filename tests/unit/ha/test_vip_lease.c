@@ -414,6 +414,8 @@ static void a_release_that_fails_is_repeated(void **state)
 		scene.keeper = (struct keeper){ .phase = KEEPER_IDLE };
 		scene.dcs_down = true;
 		run_for(outage_ms);
+		assert_true(vip_has_duties(&scene.l, &scene.c.vip, scene.now_ms) ==
+			    (outage_ms < LEASE_MS));
 		scene.dcs_down = false;
 		run_for(10000);
 		assert_int_equal(scene.writes, outage_ms < LEASE_MS);

@@ -228,10 +228,16 @@ static bool key_is_mine(const struct vip_lease *l, const struct vip_key *key, in
 	       (key->version != 0 ? l->inspected && names_me(l, key) : l->until_ms > now_ms);
 }
 
+/* The next holder waits for the release. So one that fails is repeated until the lease expires. */
+static bool release_is_open(const struct vip_lease *l, int64_t now_ms)
+{
+	return !l->releasing || (l->failures > 0 && now_ms < l->release_by_ms);
+}
+
 bool vip_has_duties(const struct vip_lease *l, const struct vip_key *key, int64_t now_ms)
 {
 	return l->gone_ms != 0 || l->writing ||
-	       (l->seen_ms != 0 && key_is_mine(l, key, now_ms) && !l->releasing);
+	       (l->seen_ms != 0 && key_is_mine(l, key, now_ms) && release_is_open(l, now_ms));
 }
 
 /* A former leader may have kept the address for as long as this member's failsafe acknowledgement.
@@ -504,12 +510,6 @@ static bool may_lead_again(const struct vip_facts *f)
 	return f->arming->expired && f->keeper->phase == KEEPER_HOLDING && !f->withdraws;
 }
 
-/* The next holder waits for the release. So one that fails is repeated until the lease expires. */
-static bool release_is_open(const struct turn *t)
-{
-	return !t->l->releasing || (t->l->failures > 0 && t->now_ms < t->l->release_by_ms);
-}
-
 static void release(struct turn *t)
 {
 	struct vip_lease *l = t->l;
@@ -578,7 +578,7 @@ static void step_with_key(struct turn *t)
 		remove_address(t);
 	} else if (is_mine && may_lead_again(t->f)) {
 		/* The lease is kept, so that the address can return with the primary. */
-	} else if (is_mine && release_is_open(t)) {
+	} else if (is_mine && release_is_open(l, t->now_ms)) {
 		release(t);
 	} else {
 		wait_for_lease(t, wanted);
