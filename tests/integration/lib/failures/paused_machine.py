@@ -9,7 +9,8 @@ from namespaces.machines import Machine
 
 
 def launchers_of(m: Machine) -> list[int]:
-    return [child.pid for child in m.children if child.poll() is None]
+    """A process that records the kernel's notifications for a test keeps running, or it would get them late."""
+    return [child.pid for child in m.children if child.poll() is None and not getattr(child, "only_observes", False)]
 
 
 def processes_of(m: Machine) -> list[int]:

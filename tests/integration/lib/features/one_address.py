@@ -83,6 +83,7 @@ class AddressLog:
     def watch(self, m: Machine) -> None:
         """Call it after each boot. A span ends at the latest with the machine."""
         monitor = subprocess.Popen(m.inside(["ip", "-o", "monitor", "address"]), stdout=subprocess.PIPE, text=True, env=m.env)
+        monitor.only_observes = True
         m.children.append(monitor)
         threading.Thread(target=self._read, args=(m.name, monitor), daemon=True).start()
 
