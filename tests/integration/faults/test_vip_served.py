@@ -235,7 +235,6 @@ def test_a_new_worker_without_the_dcs_demotes_and_gets_the_address_back(machines
     wait_until(lambda: "starting after demotion ended" in leader.logged(), BOUND, "the leader runs as a standby", every=0.5)
     assert "first view of the cluster" not in leader.logged().split("incarnation=2")[-1]
     wait_until(lambda: json.loads(ask("/patroni"))["role"] == "replica", 10, lambda: ask("/patroni"))
-    assert json.loads(ask("/config"))["ttl"] == 20
     assert "patroni_primary{scope=\"main\",name=\"%s\"} 0" % leader.name in ask("/metrics")
 
     for m in machines:

@@ -144,6 +144,20 @@ static void test_bad_pages(void **state)
 	}
 }
 
+static void test_the_documents_stay_without_failsafe_mode(void **state)
+{
+	(void)state;
+	struct life *a = life_new(), *b = life_new();
+	struct err err = ERR_INIT;
+	AUTO(buf) text = BUF_INIT(64);
+	assert_int_equal(shm_doc_write(&a->g.page, DOC_CONFIG, "{}", 2, 1, &err), ERR_OK);
+	heir_take(&b->store, &b->mem.failsafe, &a->g.page);
+	assert_int_equal(shm_doc_read(&b->g.page, DOC_CONFIG, &text, NULL, NULL, &err), ERR_OK);
+	assert_string_equal(buf_str(&text), "{}");
+	life_end(a);
+	life_end(b);
+}
+
 /* The store was faster: it knows more. */
 static void test_late_page(void **state)
 {
@@ -164,6 +178,7 @@ int main(void)
 		cmocka_unit_test(test_round_trip),
 		cmocka_unit_test(test_gone_with_the_leadership),
 		cmocka_unit_test(test_bad_pages),
+		cmocka_unit_test(test_the_documents_stay_without_failsafe_mode),
 		cmocka_unit_test(test_late_page),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
