@@ -100,6 +100,12 @@ void wake_gathered(struct worker_base *g)
 	g->wake.wanted = true;
 }
 
+void wake_forget_facts(struct worker_base *g)
+{
+	g->wake.gathering = g->wake.facts_in = false;
+	wake_now(g);
+}
+
 struct ha_result wake_take(struct worker_base *g)
 {
 	struct ha_result result = g->wake.result;

@@ -50,6 +50,8 @@ void wake_plan(struct worker_base *g, int64_t next_run_ms); /* the next cycle */
 void wake_gather(struct worker_base *g);		    /* facts are asked for now */
 void wake_due(struct worker_base *g, bool sql, bool files); /* ... these */
 void wake_gathered(struct worker_base *g);		    /* no more of them are waited for */
+/* The next HA cycle asks for its facts again, and no longer waits for the earlier responses. */
+void wake_forget_facts(struct worker_base *g);
 struct ha_result wake_take(struct worker_base *g); /* a decision is made of all that came */
 void wake_decided(struct worker_base *g, const char *decision);
 void wake_stands(

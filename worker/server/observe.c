@@ -352,6 +352,10 @@ static void on_pg(struct host *h, void *arg)
 		log_info("postmaster %s pid=%d generation=%llu%s%s",
 			e->state < 5 ? states[e->state] : "?", e->pid,
 			(unsigned long long)e->generation, e->text[0] != '\0' ? " " : "", e->text);
+	/* A query to a postmaster that has ended gets no response. */
+	if (e->state != srv->seen_state &&
+		(e->state == PG_PROC_FENCING || e->state == PG_PROC_NONE))
+		wake_forget_facts(srv->g);
 	srv->seen_state = e->state;
 	if (e->generation != srv->seen_generation) {
 		srv->seen_generation = e->generation;

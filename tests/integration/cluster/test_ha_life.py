@@ -1,11 +1,15 @@
 """What a DBA plans: callbacks in their order, a switchover and a restart at a given time, an agent that is told to stop while it leads,
 tags. Three members under writers, one of them pipelined."""
+import contextlib
 import datetime
+import os
 import re
+import signal
 import time
 
 from failures.faults import Member, Writers, kill, pg_start, settled, wait_until
 from members.callbacks import CallbackMember, Called
+from members.logical_slots import log_of
 
 
 def test_callbacks(make):
@@ -118,6 +122,22 @@ def test_agent_of_the_leader_is_told_to_stop(make):
         w.wait_ack(new)
     w.handed_over(n0, new)
     assert w.missing_on(new) == []
+
+
+def test_a_crash_during_the_state_query_is_handled_at_once(make):
+    """The worker hears of the exit before its query fails, so that query gets no response. The HA cycle must not wait for one."""
+    n0 = settled(make())
+    postmaster, worker, since = n0.postmaster(), n0.helper("worker"), len(log_of(n0))
+    for (pid,) in n0.sql("SELECT pid FROM pg_stat_activity WHERE backend_type = 'client backend' AND pid <> pg_backend_pid()"):
+        with contextlib.suppress(ProcessLookupError):
+            os.kill(pid, signal.SIGSTOP)
+    time.sleep(1.2)  # an HA cycle begins within loop_wait
+    os.kill(worker, signal.SIGSTOP)
+    os.kill(postmaster, signal.SIGKILL)
+    wait_until(lambda: "supervisor: fence: all PostgreSQL processes exited" in log_of(n0)[since:], 10, "the backends are killed")
+    os.kill(worker, signal.SIGCONT)
+    wait_until(lambda: "starting primary after failure" in log_of(n0)[since:], 30, "the primary is started again")
+    assert "rule=X5" not in log_of(n0)[since:]
 
 
 TAGS = {"n1": {"nofailover": True}, "n2": {"replicatefrom": "n1"}}
