@@ -90,7 +90,7 @@ WORKER_SRC := $(filter-out worker/ha/% worker/programs/%,$(call src,worker))
 FENCE_SRC  := $(filter-out supervisor/fence/deadman.c,$(call src,supervisor/fence))
 SUP_SRC    := $(filter-out supervisor/fence/%,$(call src,supervisor))
 API_SRC    := $(call src,api)
-CTL_SRC    := $(filter-out ctl/libcurl.c ctl/libpq.c,$(call src,ctl))
+CTL_SRC    := $(filter-out ctl/access/libcurl.c ctl/access/libpq.c,$(call src,ctl))
 
 # Thin archives keep the path of each object, so two folders may each have a watch.c.
 define archive
@@ -130,8 +130,8 @@ $(B)/%.o: %.c | packages
 
 # The assembler includes these files, which neither -MMD nor ccache can see.
 $(B)/api/static_files.o: $(wildcard api/ui/*) api/openapi.json
-$(B)/ctl/generate/prometheus.o: conf/prometheus/alerts.yml
-$(B)/api/static_files.o $(B)/ctl/generate/prometheus.o: export CCACHE_DISABLE := 1
+$(B)/ctl/commands/generate/prometheus.o: conf/prometheus/alerts.yml
+$(B)/api/static_files.o $(B)/ctl/commands/generate/prometheus.o: export CCACHE_DISABLE := 1
 
 link = @echo "  LD  $@"; $(CC) $(LDFLAGS) -o $@ $(1) $(2)
 
@@ -156,10 +156,10 @@ $(B)/pgregent-setup: $(B)/worker/programs/setup/main.o $(SETUP_A) $(VIP_A) $(ETC
 $(B)/pgregent-pgupgrade: $(B)/worker/programs/pg_upgrade/main.o $(PGUP_A) $(STEP_A) $(FILES_A) $(CONFIG_A) $(DCS_A) $(A_EXT)
 	$(call link,$^,$(LIBS_EXT) $(LIBS_PQ) -lm)
 # As archive_command it must start fast, so it loads libcurl like pgregentctl: only when needed.
-$(B)/pgregent-backup: $(B)/worker/programs/backup/main.o $(B)/ctl/libcurl.o $(BACKUP_A) $(STEP_A) $(FILES_A) $(CONFIG_A) $(DCS_A) $(A_EXT)
+$(B)/pgregent-backup: $(B)/worker/programs/backup/main.o $(B)/ctl/access/libcurl.o $(BACKUP_A) $(STEP_A) $(FILES_A) $(CONFIG_A) $(DCS_A) $(A_EXT)
 	$(call link,$^,$(filter-out -lcurl,$(LIBS_EXT)) $(LIBS_PQ) -lm)
-# libcurl and libpq are loaded when they are needed: ctl/forward.h.
-$(B)/pgregentctl: $(B)/ctl/main.o $(B)/ctl/libcurl.o $(B)/ctl/libpq.o $(CTL_A) $(CONFIG_A) $(DCS_A) $(A_EXT)
+# libcurl and libpq are loaded when they are needed: ctl/access/forward.h.
+$(B)/pgregentctl: $(B)/ctl/main.o $(B)/ctl/access/libcurl.o $(B)/ctl/access/libpq.o $(CTL_A) $(CONFIG_A) $(DCS_A) $(A_EXT)
 	$(call link,$^,$(filter-out -lcurl,$(LIBS_EXT)) -lm)
 
 -include $(shell find $(B) -name '*.d' 2>/dev/null)

@@ -6,7 +6,7 @@
 #include "common/core/str.h"
 #include "common/ext/json.h"
 #include "common/ext/stop_keys.h"
-#include "ctl/groups.h"
+#include "ctl/access/groups.h"
 
 static bool exists_in_dcs(struct ctl *c, const char *scope)
 {

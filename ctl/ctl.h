@@ -14,7 +14,7 @@
 #include "common/ext/http.h"
 #include "common/model/operations.h"
 #include "common/status/reply_code.h"
-#include "ctl/args.h"
+#include "ctl/terminal/args.h"
 #include "ctl/terminal/table.h"
 
 struct ctl {

@@ -4,7 +4,7 @@
 
 #include "common/core/str.h"
 #include "ctl/ctl.h"
-#include "ctl/explain/text.h"
+#include "ctl/terminal/text.h"
 
 #define ASK_MS 3000
 

@@ -11,8 +11,8 @@
 #include "common/ext/json.h"
 #include "common/ext/yaml.h"
 #include "ctl/ctl.h"
-#include "ctl/explain/text.h"
-#include "ctl/groups.h"
+#include "ctl/terminal/text.h"
+#include "ctl/access/groups.h"
 
 #define PATRONI_VERSION "4.1.4"
 #define VERSION_WAIT_MS 10000

@@ -9,10 +9,10 @@
 #include "common/ext/json.h"
 #include "common/model/defaults.h"
 #include "ctl/ctl.h"
-#include "ctl/explain/refusal.h"
-#include "ctl/groups.h"
+#include "ctl/shared/refusal.h"
+#include "ctl/access/groups.h"
 #include "ctl/terminal/interrupt.h"
-#include "ctl/operations.h"
+#include "ctl/shared/operations.h"
 
 #define PATCH_WAIT_MS 40000
 #define POLL_MS	      1000

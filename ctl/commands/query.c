@@ -11,9 +11,9 @@
 #include "common/ext/json.h"
 #include "common/ext/sql.h"
 #include "ctl/ctl.h"
-#include "ctl/groups.h"
-#include "ctl/sql/login.h"
-#include "ctl/sql/shield.h"
+#include "ctl/access/groups.h"
+#include "ctl/access/login.h"
+#include "ctl/access/shield.h"
 
 #define SQL_MAX	    1048576
 #define COLUMNS_MAX 1664 /* PostgreSQL's own bound for a target list */

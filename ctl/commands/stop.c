@@ -7,11 +7,11 @@
 #include "common/ext/json.h"
 #include "common/ext/stop_keys.h"
 #include "common/status/status.h"
-#include "ctl/explain/gather.h"
-#include "ctl/groups.h"
+#include "ctl/access/gather.h"
+#include "ctl/access/groups.h"
 #include "ctl/terminal/interrupt.h"
-#include "ctl/operations.h"
-#include "ctl/sites/other_site.h"
+#include "ctl/shared/operations.h"
+#include "ctl/shared/other_site.h"
 
 #define TIMEOUT_S     300
 #define TIMEOUT_MAX_S 86400

@@ -5,7 +5,7 @@
 #include "common/ext/json.h"
 #include "common/model/web_login.h"
 #include "ctl/ctl.h"
-#include "ctl/explain/text.h"
+#include "ctl/terminal/text.h"
 
 #define ASK_MS 5000
 

@@ -6,7 +6,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "ctl/args.h"
+#include "ctl/terminal/args.h"
 
 typedef int (*companion_fn)(int argc, char **argv);
 

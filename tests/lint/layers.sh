@@ -160,7 +160,7 @@ only_in() { # what to use instead, regex of calls, regex of the files that may h
 	done < <(tests/run/source-files.sh 'api/*.c' 'common/*.c' 'ctl/*.c' 'worker/*.c' | grep -vE "$3" | xargs grep -nE "\b($2)")
 }
 # The exceptions replace their own process with pgregent, pgregent-store, pg_basebackup or psql.
-only_in common/core/child.h '(posix_spawnp?|f?exec[vl][pe]*)\(' 'core/child\.c|setup/(main|service)\.c|etcd/node\.c|files/basebackup\.c|sql/psql\.c'
+only_in common/core/child.h '(posix_spawnp?|f?exec[vl][pe]*)\(' 'core/child\.c|setup/(main|service)\.c|etcd/node\.c|files/basebackup\.c|commands/psql\.c'
 only_in common/core/wait.h '(nanosleep|u?sleep)\(|poll\(NULL' 'core/(wait|loop|killtree|last_fence)\.c'
 # The exceptions are event loops, or look at a descriptor without waiting.
 only_in common/core/wait.h '(p?poll|p?select)\(' 'core/(wait|loop|ipc/supervised|ipc/ipc_helpers)\.c|files/logwriter\.c|base/link\.c|health/address_check\.c'

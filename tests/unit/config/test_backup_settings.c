@@ -10,7 +10,7 @@
 
 #include "common/config/sections/backup.h"
 #include "common/core/str.h"
-#include "ctl/backup/target.h"
+#include "ctl/commands/restore/target.h"
 
 #define S3 "'repository':'s3://b/p/','s3':{'access_key':'k','secret_key':'hidden','endpoint':"
 

@@ -9,8 +9,8 @@
 
 #include "common/ext/json.h"
 #include "common/ext/yaml.h"
-#include "ctl/args.h"
-#include "ctl/explain/causes.h"
+#include "ctl/terminal/args.h"
+#include "ctl/shared/causes.h"
 #include "ctl/terminal/diff.h"
 #include "ctl/terminal/table.h"
 

@@ -9,7 +9,7 @@
 
 #include "common/core/str.h"
 #include "common/status/server_version.h"
-#include "ctl/rolling/plan.h"
+#include "ctl/commands/restart/plan.h"
 
 static struct rolling_cluster cluster;
 static struct rolling_options options;

@@ -12,7 +12,7 @@
 
 #include "common/model/ha_plan.h"
 #include "common/model/rules.h"
-#include "ctl/why.h"
+#include "ctl/commands/why/rule_text.h"
 
 /* The identifier says the same as the name: E_M and "E-M". */
 static void test_names(void **state)

@@ -1,0 +1,323 @@
+/* restore --copy-back: one table from the temporary copy into the cluster. Loading a table runs its
+ * constraints and index expressions, which are its owner's code, and that code can undo a SET ROLE.
+ * So the session itself has only the owner's rights. Nobody here knows the owner's password, so a
+ * short-lived member of that role logs in. The dump is an archive and never passes through psql,
+ * whose commands could open another session or a shell. Part of pgregentctl. */
+#include <fcntl.h>
+#include <signal.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/mman.h>
+#include <unistd.h>
+
+#include "common/core/child.h"
+#include "common/core/str.h"
+#include "common/ext/json.h"
+#include "common/model/temporary_copy.h"
+#include "ctl/shared/backup.h"
+#include "ctl/shared/copy_login.h"
+#include "ctl/shared/operations.h"
+#include "ctl/access/root.h"
+#include "ctl/access/login.h"
+#include "ctl/terminal/detached.h"
+#include "ctl/terminal/interrupt.h"
+
+#define STAND_IN       "pgregent_copy_back_"
+#define SQL_BYTES      2048
+#define MESSAGES_BYTES 8192
+#define POLL_MS	       100
+
+static const char table_sql[] =
+	"SELECT c.oid, c.oid::regclass, rolname, rolsuper FROM pg_class c"
+	" JOIN pg_namespace n ON n.oid = relnamespace JOIN pg_roles r ON r.oid = relowner,"
+	" parse_ident($1) AS part WHERE relkind IN ('r', 'p', 'm', 'v', 'f', 'S')"
+	" AND nspname !~ '^(pg_|information_schema$)' AND relname = part[cardinality(part)]::name"
+	" AND (cardinality(part) = 1 OR cardinality(part) = 2 AND nspname = part[1]::name)"
+	" ORDER BY nspname";
+/* pg_dump takes a partitioned table without its partitions, and so without its rows. */
+static const char patterns_sql[] =
+	"WITH RECURSIVE tree (oid) AS (SELECT $1::oid UNION SELECT inhrelid FROM tree"
+	" JOIN pg_inherits ON inhparent = tree.oid"
+	" JOIN pg_class c ON c.oid = inhrelid AND relispartition)"
+	" SELECT format('--table=\"%s\".\"%s\"', replace(nspname, '\"', '\"\"'),"
+	" replace(relname, '\"', '\"\"')) FROM tree JOIN pg_class c USING (oid)"
+	" JOIN pg_namespace n ON n.oid = relnamespace";
+static const char cluster_sql[] =
+	"SELECT (SELECT rolsuper FROM pg_roles WHERE rolname = $1), rolsuper, pg_is_in_recovery(),"
+	" host(inet_client_addr()), now() + interval '5 min'"
+	" FROM pg_database JOIN pg_roles r ON r.oid = datdba WHERE datname = current_database()";
+/* Those of runs that were killed. Their passwords have expired. */
+static const char leftovers_sql[] =
+	"SELECT rolname FROM pg_roles r WHERE rolname ~ '^" STAND_IN "' AND rolvaliduntil < now()"
+	" AND NOT EXISTS (SELECT FROM pg_stat_activity WHERE usesysid = r.oid)";
+
+struct run {
+	struct copy_login copy;
+	struct login login;
+	const json_t *leader;
+	PGconn *admin;		   /* the superuser's session in the cluster's database */
+	PGresult *table, *cluster; /* of table_sql and cluster_sql */
+	const char *name, *owner;  /* of the table; borrowed from that result */
+	char stand_in[LIMIT_NAME]; /* "" = the superuser loads the table */
+	char password[PASSWORD_CHARS + 1];
+};
+
+static bool is_true(const PGresult *r, int column)
+{
+	return str_eq(PQgetvalue(r, 0, column), "t");
+}
+
+/* The names of a database's objects must not move the cursor of a terminal. */
+static const char *shown(const char *name, struct buf *out)
+{
+	buf_add_shown(out, name);
+	return buf_str(out);
+}
+
+static void find_table(struct run *r, const char *given)
+{
+	AUTO(buf) names = BUF_INIT(MESSAGES_BYTES);
+	r->table = copy_login_query(r->copy.admin, table_sql, given, "look up the table");
+	for (int i = 0; i < PQntuples(r->table); i++) {
+		buf_adds(&names, i > 0 ? ", " : "");
+		buf_add_shown(&names, PQgetvalue(r->table, i, 1));
+	}
+	if (PQntuples(r->table) == 0)
+		fail("The database %s of the copy has no table %s", r->copy.database, given);
+	if (PQntuples(r->table) > 1)
+		fail("Give the table with its schema: %s", buf_str(&names));
+	r->name = PQgetvalue(r->table, 0, 1);
+	r->owner = PQgetvalue(r->table, 0, 2);
+}
+
+/* The owner of a database can replace the functions and types that a superuser's table uses. */
+static void check_owner(struct run *r)
+{
+	AUTO(buf) owner = BUF_INIT(MESSAGES_BYTES);
+	r->cluster = copy_login_query(r->admin, cluster_sql, r->owner, "look up the owner");
+	if (is_true(r->cluster, 2))
+		fail("The leader is in recovery, so nothing was changed");
+	if (PQgetisnull(r->cluster, 0, 0))
+		fail("The table's owner %s no longer exists in the cluster: create that role first",
+			shown(r->owner, &owner));
+	if ((is_true(r->table, 3) || is_true(r->cluster, 0)) &&
+		!(r->copy.owner_is_superuser && is_true(r->cluster, 1)))
+		fail("The table belongs to the superuser %s, but its database to an ordinary role, "
+		     "whose code could run while the table is loaded. Nothing was changed.\nOpen "
+		     "the "
+		     "copy with pgregentctl psql --copy -- -U %s, give the table to an ordinary "
+		     "role "
+		     "with ALTER TABLE ... OWNER TO, and repeat this command",
+			shown(r->owner, &owner), member_str(r->copy.document, COPY_USER));
+}
+
+/* ---- the role that logs in ---- */
+
+/* The owner's code may have created something as that role. */
+static bool drop_role(PGconn *conn, const char *role)
+{
+	AUTO(buf) sql = BUF_INIT(SQL_BYTES);
+	buf_adds(&sql, "DROP OWNED BY ");
+	buf_add_quoted(&sql, '"', role);
+	buf_adds(&sql, "; DROP ROLE ");
+	buf_add_quoted(&sql, '"', role);
+	PGresult *result = sql_run(conn, buf_str(&sql), SQL_SHORT_MS);
+	bool dropped = PQresultStatus(result) == PGRES_COMMAND_OK;
+	PQclear(result);
+	return dropped;
+}
+
+static void drop_stand_in(struct run *r)
+{
+	if (r->stand_in[0] == '\0')
+		return;
+	/* The session of an interrupted load may still hold its locks. */
+	const char *role = r->stand_in;
+	PQclear(sql_run_params(r->admin,
+		"SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = $1",
+		(struct sql_params){ .values = &role, .count = 1 }, SQL_SHORT_MS));
+	if (!drop_role(r->admin, role))
+		(void)fprintf(stderr,
+			"Warning: could not drop the temporary role %s, whose password expires "
+			"within 5 min: run DROP ROLE\n",
+			role);
+}
+
+static void create_stand_in(struct run *r)
+{
+	AUTO(buf) sql = BUF_INIT(SQL_BYTES);
+	PGresult *old = copy_login_query(r->admin, leftovers_sql, NULL, "list the roles");
+	for (int i = 0; i < PQntuples(old); i++)
+		(void)drop_role(r->admin, PQgetvalue(old, i, 0));
+	PQclear(old);
+	login_make_password(r->password);
+	put_format(r->stand_in, sizeof(r->stand_in), STAND_IN "%.8s", r->password);
+	login_make_password(r->password);
+	AUTO_FREE char *verifier =
+		PQencryptPasswordConn(r->admin, r->password, r->stand_in, "scram-sha-256");
+	if (verifier == NULL)
+		fail("Could not hash the password: %s", sql_error(r->admin));
+	buf_addf(&sql, "CREATE ROLE %s LOGIN PASSWORD '%s' VALID UNTIL '%s' IN ROLE ", r->stand_in,
+		verifier, PQgetvalue(r->cluster, 0, 4));
+	buf_add_quoted(&sql, '"', r->owner);
+	PQclear(copy_login_query(r->admin, buf_str(&sql), NULL, "create a temporary role"));
+}
+
+/* In pg_hba, +NAME stands for the members of a role. */
+static void log_in_as_stand_in(struct run *r)
+{
+	AUTO(buf) owner = BUF_INIT(MESSAGES_BYTES);
+	AUTO(buf) error = BUF_INIT(MESSAGES_BYTES);
+	const char *address = PQgetvalue(r->cluster, 0, 3);
+	r->login.role = r->stand_in;
+	r->login.password = r->password;
+	PGconn *conn = login_open(&r->login, r->leader, r->copy.database, "pgregentctl", NULL);
+	bool logged_in = PQstatus(conn) == CONNECTION_OK;
+	buf_adds(&error, sql_error(conn));
+	PQfinish(conn);
+	if (logged_in)
+		return;
+	const char *why = buf_str(&error);
+	drop_stand_in(r);
+	fail("Could not log in as a member of the table's owner, so nothing was changed: %.*s\n"
+	     "If pg_hba has refused that, add this rule with pgregentctl edit-config --add-hba:\n"
+	     "  %s %s +%s %s%s scram-sha-256",
+		(int)strcspn(why, "\n"), why, login_is_of_init(&r->login) ? "hostssl" : "host",
+		r->copy.database, shown(r->owner, &owner),
+		address[0] != '\0' ? address : "samehost",
+		address[0] == '\0'	       ? ""
+		: strchr(address, ':') != NULL ? "/128"
+					       : "/32");
+}
+
+/* ---- pg_dump and pg_restore ---- */
+
+/* The agent's user has named these programs, so they get no part of root's terminal. */
+static bool detach(const void *unused)
+{
+	(void)unused;
+	return detached_leave_session();
+}
+
+static bool start(const struct run *r, struct child *c, const char **argv, struct buf *out_why)
+{
+	struct err err = ERR_INIT;
+	char path[LIMIT_PATH];
+	put_format(
+		path, sizeof(path), "%s/%s", member_str(r->copy.document, COPY_BIN_DIR), argv[0]);
+	argv[0] = path;
+	c->argv = argv;
+	c->prepare = detach;
+	c->death_signal = SIGKILL;
+	bool started = child_start(c, &err) == ERR_OK;
+	c->argv = NULL;
+	buf_adds(out_why, started ? "" : err.text);
+	return started;
+}
+
+/* A table may be of any size, so only an interrupt ends the wait. */
+static bool succeeds(struct child *c)
+{
+	while (!child_wait(c, POLL_MS)) {
+		if (interrupt_pending())
+			(void)kill(c->pid, SIGKILL);
+	}
+	return c->status == 0;
+}
+
+static void add_messages(int fd, struct buf *out)
+{
+	char text[MESSAGES_BYTES] = "", *rest = text;
+	(void)!pread(fd, text, sizeof(text) - 1, 0);
+	for (const char *line; (line = strsep(&rest, "\n")) != NULL;) {
+		buf_adds(out, line[0] != '\0' ? "\n  " : "");
+		buf_add_shown(out, line);
+	}
+}
+
+/* pg_restore commits only after it has read a complete archive. */
+static bool transfer(struct run *r, const char **dump_argv, struct buf *out_why)
+{
+	char role[LIMIT_NAME + 8];
+	int ends[2];
+	put_format(role, sizeof(role), "--role=%s", r->owner);
+	/* The name of the database is in PGDATABASE, where it cannot pass for a connection string.
+	 */
+	const char *load_argv[] = { "pg_restore", "--dbname=connect_timeout=10", "--no-password",
+		"--single-transaction", role, NULL };
+	AUTO_FD messages = memfd_create("messages", MFD_CLOEXEC);
+	AUTO_FD nothing = open("/dev/null", O_RDONLY | O_CLOEXEC);
+	if (messages < 0 || nothing < 0 || pipe2(ends, O_CLOEXEC) < 0) {
+		buf_addf(out_why, "%m");
+		return false;
+	}
+	struct child dump = { .input = nothing, .output = ends[1], .errors = messages };
+	struct child load = { .input = ends[0], .output = messages, .errors = messages };
+	copy_login_export(&r->copy, r->owner);
+	bool dumps = start(r, &dump, dump_argv, out_why);
+	login_export(r->login.words);
+	bool loads = dumps && start(r, &load, load_argv, out_why);
+	fd_close(&ends[0]);
+	fd_close(&ends[1]);
+	bool loaded = loads && succeeds(&load);
+	if (dumps)
+		(void)succeeds(&dump);
+	add_messages(messages, out_why);
+	return loaded;
+}
+
+/* The result borrows from patterns. */
+static const char **dump_arguments(const PGresult *patterns)
+{
+	static const char *const fixed[] = { "pg_dump", "--format=custom", "--compress=0",
+		"--no-password", "--strict-names" };
+	const char **argv =
+		calloc(ARRAY_LEN(fixed) + (size_t)PQntuples(patterns) + 1, sizeof(*argv));
+	if (argv == NULL)
+		fail("out of memory");
+	memcpy(argv, fixed, sizeof(fixed));
+	for (int i = 0; i < PQntuples(patterns); i++)
+		argv[ARRAY_LEN(fixed) + (size_t)i] = PQgetvalue(patterns, i, 0);
+	return argv;
+}
+
+void restore_copy_back(struct ctl *c, const struct args *a, struct view *v)
+{
+	AUTO(buf) why = BUF_INIT(8 * MESSAGES_BYTES);
+	AUTO(buf) name = BUF_INIT(MESSAGES_BYTES);
+	AUTO(buf) owner = BUF_INIT(MESSAGES_BYTES);
+	struct run r = { .leader = NULL };
+	operations_ask(v, CMD_CREATE_APP, NULL);
+	r.leader = login_await_leader(c, source_scope_of(c, a), v);
+	login_read(c, v, &r.login);
+	r.copy = copy_login_open(c, v, args_value(a, "member"), args_value(a, "database"));
+	root_forget_environment();
+	find_table(&r, args_value(a, "copy-back"));
+	PGresult *patterns = copy_login_query(
+		r.copy.admin, patterns_sql, PQgetvalue(r.table, 0, 0), "list the partitions");
+	const char **argv = dump_arguments(patterns);
+	r.admin = login_require(&r.login, r.leader, r.copy.database, "pgregentctl",
+		COPY_ADMIN_OPTIONS " -c DateStyle=ISO");
+	check_owner(&r);
+	copy_login_admit(&r.copy, r.owner);
+	interrupt_catch();
+	if (!is_true(r.cluster, 0)) {
+		create_stand_in(&r);
+		log_in_as_stand_in(&r);
+	}
+	bool loaded = transfer(&r, argv, &why);
+	drop_stand_in(&r);
+	if (!loaded)
+		fail("Could not copy the table back: %s%s",
+			interrupt_pending() ? "interrupted" : "", buf_str(&why));
+	printf("Copied the table %s back into the database %s, with the rights of its owner "
+	       "%s.%s\n",
+		shown(r.name, &name), r.copy.database, shown(r.owner, &owner), buf_str(&why));
+	free(argv);
+	PQclear(patterns);
+	PQclear(r.table);
+	PQclear(r.cluster);
+	PQfinish(r.admin);
+	copy_login_done(&r.copy);
+	login_done(&r.login);
+}
