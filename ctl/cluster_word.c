@@ -7,6 +7,8 @@
 #include "common/ext/json.h"
 #include "common/ext/stop_keys.h"
 #include "ctl/access/groups.h"
+#include "ctl/access/source.h"
+#include "ctl/terminal/fail.h"
 
 static bool exists_in_dcs(struct ctl *c, const char *scope)
 {

@@ -5,6 +5,7 @@
 
 #include "common/config/validate/command_hint.h"
 #include "common/core/str.h"
+#include "ctl/terminal/fail.h"
 
 static void print_options(const struct opt *opts)
 {

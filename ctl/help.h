@@ -2,6 +2,7 @@
  * completions are made from this output. Part of pgregentctl. */
 #pragma once
 #include "ctl/ctl.h"
+#include "ctl/terminal/args.h"
 
 /* A row without a name is the heading of the rows below it. A row without help ends the table. */
 struct command {
@@ -11,6 +12,9 @@ struct command {
 	void (*run)(struct ctl *c, const struct args *a);
 	enum cluster_command row; /* of operations.def; an option may select another one */
 };
+
+/* notes.c: what --help adds; "" = of the tool itself. NULL = nothing. */
+const char *command_notes(const char *command);
 
 void help_print_all(const struct command *commands, const struct opt *global_opts);
 void help_print_command(const struct command *cmd);

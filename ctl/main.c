@@ -11,9 +11,12 @@
 #include "common/core/log.h"
 #include "common/core/str.h"
 #include "common/core/text_input.h"
+#include "ctl/access/source.h"
 #include "ctl/cluster_word.h"
+#include "ctl/commands/commands.h"
 #include "ctl/companions/companions.h"
 #include "ctl/help.h"
+#include "ctl/terminal/fail.h"
 
 #define CLUSTER_WORD "CLUSTER_NAME"
 #define FORMATS	     "pretty|tsv|json|yaml|yml"

@@ -2,7 +2,7 @@
  * Part of pgregentctl. */
 #include <string.h>
 
-#include "ctl/ctl.h"
+#include "ctl/help.h"
 
 static const struct {
 	const char *command, *text;

@@ -5,7 +5,8 @@
 #include "common/dcs/etcd/embedded/embedded.h"
 #include "common/model/defaults.h"
 #include "common/model/stores.h"
-#include "ctl/ctl.h"
+#include "ctl/access/source.h"
+#include "ctl/terminal/fail.h"
 
 static void set_host(json_t *section, const char *scheme, const char *host, int port)
 {

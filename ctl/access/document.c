@@ -6,7 +6,8 @@
 #include "common/config/value.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
-#include "ctl/ctl.h"
+#include "ctl/access/document.h"
+#include "ctl/terminal/fail.h"
 
 bool document_is_on(const json_t *map, const char *key)
 {

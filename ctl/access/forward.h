@@ -2,7 +2,7 @@
  * LIBRARY and IF_MISSING. */
 #pragma once
 #include "common/ext/library.h"
-#include "ctl/ctl.h"
+#include "ctl/terminal/fail.h"
 
 static void load(const char *name, void *slot)
 {

@@ -14,6 +14,9 @@
 #include "common/ext/json.h"
 #include "common/status/status.h"
 #include "ctl/access/groups.h"
+#include "ctl/access/rest.h"
+#include "ctl/access/source.h"
+#include "ctl/terminal/fail.h"
 
 #define MEMBER_MS 3000 /* longer than pgregent-api waits for its worker */
 /* Members see a change in the DCS within this time of each other, if their clocks are close. */

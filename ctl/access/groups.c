@@ -5,6 +5,8 @@
 
 #include "common/config/sections/citus.h"
 #include "common/core/str.h"
+#include "ctl/access/source.h"
+#include "ctl/terminal/fail.h"
 
 int groups_chosen(const struct ctl *c)
 {
@@ -50,27 +52,6 @@ const struct view *groups_view_of(const struct view *v, const json_t *member)
 			return &v->groups[i];
 	}
 	return v;
-}
-
-void groups_ask(struct ctl *c, const char *scope, bool force)
-{
-	struct view v;
-	char answer[32];
-	int64_t group;
-	if (!groups_are_open(c))
-		return;
-	if (force)
-		fail(GROUP_REQUIRED);
-	groups_read(c, scope, &v);
-	members_print(&v, TABLE_PRETTY, false, false);
-	source_done(&v);
-	for (;;) {
-		prompt_text("Citus group", NULL, answer, sizeof(answer));
-		if (str_to_i64(answer, &group) && group >= 0 && group <= INT32_MAX)
-			break;
-		printf("Error: '%s' is not a valid integer.\n", answer);
-	}
-	c->group = (int)group;
 }
 
 void groups_refuse(const struct view *v, const char *command)

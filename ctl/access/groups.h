@@ -1,7 +1,7 @@
 /* The groups of a Citus cluster. A command works on the group of --group; without that option
  * either on all groups or on that of the configuration. Part of pgregentctl. */
 #pragma once
-#include "ctl/ctl.h"
+#include "ctl/access/view.h"
 
 #define GROUP_REQUIRED "For Citus clusters the --group must me specified" /* as Patroni has it */
 
@@ -14,8 +14,6 @@ bool groups_are_open(const struct ctl *c);
 void groups_read(struct ctl *c, const char *scope, struct view *v);
 /* The view of the group that has this member of v. */
 const struct view *groups_view_of(const struct view *v, const json_t *member);
-/* If the groups are open: lists them and asks for one, which is then c->group. */
-void groups_ask(struct ctl *c, const char *scope, bool force);
 /* Ends the run if v is of a Citus cluster. */
 void groups_refuse(const struct view *v, const char *command);
 /* Ends the run if --group names another group than that of the local agent; NULL = it has none. */

@@ -10,7 +10,11 @@
 #include "common/core/str.h"
 #include "common/ext/json.h"
 #include "common/model/managed.h"
+#include "ctl/access/document.h"
+#include "ctl/access/rest.h"
 #include "ctl/access/root.h"
+#include "ctl/access/source.h"
+#include "ctl/terminal/fail.h"
 
 #define LEADER_WAIT_MS 30000
 #define LEADER_POLL_MS 250

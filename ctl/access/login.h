@@ -2,7 +2,7 @@
  * agent. Part of pgregentctl. */
 #pragma once
 #include "common/ext/sql.h"
-#include "ctl/ctl.h"
+#include "ctl/access/view.h"
 
 #define LOGIN_WORDS    14
 #define PASSWORD_CHARS 32

@@ -6,8 +6,10 @@
 #include "common/core/str.h"
 #include "common/core/wait.h"
 #include "common/ext/json.h"
-#include "ctl/ctl.h"
+#include "ctl/access/rest.h"
 #include "ctl/access/root.h"
+#include "ctl/access/view.h"
+#include "ctl/terminal/fail.h"
 
 /* A member that is frozen must not hold us before it has taken the connection. */
 #define CONNECT_MS 5000

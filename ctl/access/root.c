@@ -10,6 +10,7 @@
 
 #include "common/core/str.h"
 #include "common/ext/json.h"
+#include "ctl/terminal/fail.h"
 
 static bool has_left, has_left_directory;
 

@@ -5,7 +5,7 @@
 #include <stdlib.h>
 
 #include "common/core/str.h"
-#include "ctl/ctl.h"
+#include "ctl/terminal/fail.h"
 
 /* This query runs with the owner's search_path, so each name and operator has its schema. */
 static const char facts_sql[] =

@@ -17,8 +17,11 @@
 #include "common/ext/json.h"
 #include "common/model/defaults.h"
 #include "common/model/stores.h"
-#include "ctl/ctl.h"
+#include "ctl/access/document.h"
 #include "ctl/access/groups.h"
+#include "ctl/access/rest.h"
+#include "ctl/access/source.h"
+#include "ctl/terminal/fail.h"
 
 #define SOCKET_WAIT_MS 15000
 

@@ -6,11 +6,14 @@
 #include "common/core/str.h"
 #include "common/status/status.h"
 #include "ctl/access/gather.h"
+#include "ctl/access/source.h"
+#include "ctl/commands/commands.h"
+#include "ctl/shared/status_text.h"
+#include "ctl/terminal/fail.h"
 #include "ctl/terminal/text.h"
 #include "ctl/terminal/when.h"
 
-#define DAY_US	     (86400 * 1000000LL)
-#define NAME_COLUMNS 24 /* a longer name shifts its own line only */
+#define DAY_US (86400 * 1000000LL)
 
 /* An age, or a point in time. A time of day that is still to come means yesterday; any other future
  * is refused, because an empty list would read as "no events". */
@@ -33,32 +36,6 @@ static int64_t since_us_of(const char *text)
 	if (at_us > now_us && when.has_date)
 		fail_usage("Invalid value for '--since': '%s' is in the future.", text);
 	return at_us > now_us ? at_us - DAY_US : at_us;
-}
-
-void events_print_one(const json_t *event, unsigned name_columns)
-{
-	AUTO(buf) label = BUF_INIT(ENTRY_TEXT_BYTES);
-	AUTO(buf) text = BUF_INIT(2 * ENTRY_TEXT_BYTES);
-	const char *member = member_str(event, "member"), *kind = member_str(event, "kind");
-	bool ended = str_eq(kind, "ended");
-	const char *level = ended ? "resolved" : member_str(event, "level");
-	text_add_time(&label, status_time_us(json_object_get(event, "time")), true);
-	buf_addf(&label, "  %-*s  %-8s ", (int)name_columns, member[0] != '\0' ? member : "-",
-		level);
-	buf_addf(&text, "%s %s=%s", member_str(event, "message"),
-		str_eq(kind, "event") ? "event" : "condition", member_str(event, "name"));
-	text_paragraph(ended ? COLOUR_GREEN : text_colour_of_level(level), buf_str(&label), 4,
-		buf_str(&text));
-}
-
-unsigned events_name_columns(const json_t *events)
-{
-	size_t columns = 1;
-	for (size_t i = 0; i < json_array_size(events); i++) {
-		size_t len = strlen(member_str(json_array_get(events, i), "member"));
-		columns = len > columns && len <= NAME_COLUMNS ? len : columns;
-	}
-	return (unsigned)columns;
 }
 
 void cmd_events(struct ctl *c, const struct args *a)

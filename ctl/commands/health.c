@@ -3,7 +3,10 @@
 #include <stdio.h>
 
 #include "common/core/str.h"
-#include "ctl/ctl.h"
+#include "ctl/access/rest.h"
+#include "ctl/access/source.h"
+#include "ctl/commands/commands.h"
+#include "ctl/terminal/fail.h"
 #include "ctl/terminal/text.h"
 
 #define ASK_MS 3000

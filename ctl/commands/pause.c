@@ -1,4 +1,4 @@
-/* pause, resume, remove: the cluster as a whole. Part of pgregentctl. */
+/* pause, resume: maintenance mode. Part of pgregentctl. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -8,43 +8,17 @@
 #include "common/core/clock.h"
 #include "common/ext/json.h"
 #include "common/model/defaults.h"
-#include "ctl/ctl.h"
-#include "ctl/shared/refusal.h"
-#include "ctl/access/groups.h"
-#include "ctl/terminal/interrupt.h"
+#include "ctl/access/document.h"
+#include "ctl/access/rest.h"
+#include "ctl/access/source.h"
+#include "ctl/commands/commands.h"
+#include "ctl/shared/config_patch.h"
 #include "ctl/shared/operations.h"
+#include "ctl/terminal/fail.h"
+#include "ctl/terminal/interrupt.h"
 
-#define PATCH_WAIT_MS 40000
-#define POLL_MS	      1000
-#define WAIT_MIN_S    30 /* for a busy member; loop_wait can be as short as a second */
-
-void config_patch(struct ctl *c, const struct view *v, const json_t *body, struct answer *out)
-{
-	*out = (struct answer){ 0 };
-	if (!c->store) {
-		rest_call(c, NULL, "PATCH", "/config", body, PATCH_WAIT_MS, out);
-		if (out->status == 0)
-			fail("Can not find accessible cluster member");
-		return;
-	}
-	const json_t *members = json_object_get(v->doc, "members");
-	for (int leader = 1; leader >= 0; leader--) {
-		size_t index;
-		json_t *m;
-		json_array_foreach(members, index, m)
-		{
-			if (member_str(m, "api_url")[0] == '\0' ||
-				member_is_leader(m) != (leader == 1))
-				continue;
-			answer_done(out);
-			rest_call(c, m, "PATCH", "/config", body, PATCH_WAIT_MS, out);
-			(void)refusal_explain_access(member_str(m, "name"), out);
-			if (out->status != 0)
-				return;
-		}
-	}
-	fail("Can not find accessible cluster member");
-}
+#define POLL_MS	   1000
+#define WAIT_MIN_S 30 /* for a busy member; loop_wait can be as short as a second */
 
 /* What a member itself says, for a view over the local socket, which has no member keys. */
 static bool asked_pause(struct ctl *c, const json_t *m)
@@ -160,37 +134,4 @@ void cmd_pause(struct ctl *c, const struct args *a)
 void cmd_resume(struct ctl *c, const struct args *a)
 {
 	toggle(c, a, false);
-}
-
-void cmd_remove(struct ctl *c, const struct args *a)
-{
-	char answer[LIMIT_NAME], text[LIMIT_NAME * 2];
-	struct view v;
-	if (groups_are_open(c))
-		fail(GROUP_REQUIRED);
-	source_read(c, a->words[0], &v);
-	if (c->dcs == NULL)
-		fail("remove needs access to the DCS: give a configuration file with -c");
-	members_print(&v, table_format_of(args_value(a, "format")), false, false);
-	operations_ask(&v, c->command, NULL);
-	prompt_text("Please confirm the cluster name to remove", NULL, answer, sizeof(answer));
-	if (strcmp(answer, v.scope) != 0)
-		fail("Cluster names specified do not match");
-	put_format(text, sizeof(text),
-		"You are about to remove all information in DCS for %s, please type: \"Yes I am "
-		"aware\"",
-		v.scope);
-	prompt_text(text, NULL, answer, sizeof(answer));
-	if (strcmp(answer, "Yes I am aware") != 0)
-		fail("You did not exactly type \"Yes I am aware\"");
-	if (v.leader[0] != '\0') {
-		prompt_text("This cluster currently is healthy. Please specify the leader name to "
-			    "continue",
-			NULL, answer, sizeof(answer));
-		if (strcmp(answer, v.leader) != 0)
-			fail("You did not specify the current leader of the cluster");
-	}
-	if (source_write(c, DCS_DELETE_CLUSTER, NULL, DCS_ANY) != DCS_OK)
-		fail("The keys changed while they were deleted");
-	source_done(&v);
 }

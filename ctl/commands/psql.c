@@ -7,11 +7,14 @@
 #include "common/config/validate/program.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
-#include "ctl/shared/copy_login.h"
-#include "ctl/access/root.h"
 #include "ctl/access/login.h"
+#include "ctl/access/root.h"
 #include "ctl/access/shield.h"
+#include "ctl/access/source.h"
+#include "ctl/commands/commands.h"
+#include "ctl/shared/copy_login.h"
 #include "ctl/terminal/detached.h"
+#include "ctl/terminal/fail.h"
 
 #define ARGV_MAX (1 + 2 * ARGS_GIVEN_MAX + ARGS_WORDS_MAX + 1)
 

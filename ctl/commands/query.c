@@ -10,10 +10,16 @@
 #include "common/core/text_input.h"
 #include "common/ext/json.h"
 #include "common/ext/sql.h"
-#include "ctl/ctl.h"
 #include "ctl/access/groups.h"
 #include "ctl/access/login.h"
 #include "ctl/access/shield.h"
+#include "ctl/access/source.h"
+#include "ctl/commands/commands.h"
+#include "ctl/terminal/fail.h"
+#include "ctl/terminal/prompt.h"
+#include "ctl/terminal/table.h"
+#include "ctl/terminal/watch.h"
+#include "ctl/terminal/when.h"
 
 #define SQL_MAX	    1048576
 #define COLUMNS_MAX 1664 /* PostgreSQL's own bound for a target list */

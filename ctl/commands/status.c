@@ -12,8 +12,14 @@
 #include "common/status/server_version.h"
 #include "common/status/status.h"
 #include "ctl/access/gather.h"
-#include "ctl/terminal/text.h"
 #include "ctl/access/groups.h"
+#include "ctl/access/source.h"
+#include "ctl/commands/commands.h"
+#include "ctl/shared/status_text.h"
+#include "ctl/terminal/fail.h"
+#include "ctl/terminal/table.h"
+#include "ctl/terminal/text.h"
+#include "ctl/terminal/watch.h"
 
 enum { EXIT_OK, EXIT_WARNING, EXIT_CRITICAL, EXIT_NO_READER = 128 + SIGPIPE };
 

@@ -7,11 +7,19 @@
 #include "common/ext/json.h"
 #include "common/ext/stop_keys.h"
 #include "common/status/status.h"
+#include "ctl/access/document.h"
 #include "ctl/access/gather.h"
 #include "ctl/access/groups.h"
-#include "ctl/terminal/interrupt.h"
+#include "ctl/access/rest.h"
+#include "ctl/access/source.h"
+#include "ctl/commands/commands.h"
+#include "ctl/shared/config_patch.h"
 #include "ctl/shared/operations.h"
 #include "ctl/shared/other_site.h"
+#include "ctl/terminal/fail.h"
+#include "ctl/terminal/interrupt.h"
+#include "ctl/terminal/prompt.h"
+#include "ctl/terminal/watch.h"
 
 #define TIMEOUT_S     300
 #define TIMEOUT_MAX_S 86400

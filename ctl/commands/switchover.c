@@ -6,11 +6,18 @@
 #include "common/core/clock.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
-#include "ctl/ctl.h"
-#include "ctl/shared/bar.h"
-#include "ctl/shared/refusal.h"
+#include "ctl/access/document.h"
 #include "ctl/access/groups.h"
+#include "ctl/access/rest.h"
+#include "ctl/access/source.h"
+#include "ctl/commands/commands.h"
+#include "ctl/shared/bar.h"
+#include "ctl/shared/group_prompt.h"
+#include "ctl/shared/member_table.h"
 #include "ctl/shared/operations.h"
+#include "ctl/shared/refusal.h"
+#include "ctl/terminal/fail.h"
+#include "ctl/terminal/prompt.h"
 #include "ctl/terminal/when.h"
 
 #define LEADER_WAIT_MS 5000
@@ -314,7 +321,7 @@ static void handover(struct ctl *c, const struct args *a, bool switchover)
 		.terminates = switchover && args_has(a, "terminate-transactions"),
 		.force = args_has(a, "force") };
 	const char *scope = source_scope_of(c, a);
-	groups_ask(c, scope, h.force);
+	group_prompt(c, scope, h.force);
 	source_read(c, scope, &h.v);
 	printf("Current cluster topology\n");
 	members_print(&h.v, TABLE_PRETTY, false, false);

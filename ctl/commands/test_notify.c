@@ -5,7 +5,10 @@
 
 #include "common/core/str.h"
 #include "common/ext/json.h"
-#include "ctl/ctl.h"
+#include "ctl/access/rest.h"
+#include "ctl/access/source.h"
+#include "ctl/commands/commands.h"
+#include "ctl/terminal/fail.h"
 
 #define ASK_MS 35000 /* longer than pgregent-api waits for its worker */
 

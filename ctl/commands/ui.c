@@ -4,8 +4,12 @@
 
 #include "common/ext/json.h"
 #include "common/model/web_login.h"
-#include "ctl/ctl.h"
+#include "ctl/access/rest.h"
+#include "ctl/access/source.h"
+#include "ctl/commands/commands.h"
+#include "ctl/terminal/fail.h"
 #include "ctl/terminal/text.h"
+#include "ctl/terminal/watch.h"
 
 #define ASK_MS 5000
 

@@ -6,7 +6,10 @@
 
 #include "common/core/clock.h"
 #include "common/ext/json.h"
-#include "ctl/ctl.h"
+#include "ctl/access/rest.h"
+#include "ctl/access/source.h"
+#include "ctl/commands/commands.h"
+#include "ctl/terminal/fail.h"
 #include "ctl/terminal/interrupt.h"
 
 #define ASK_MS 5000

@@ -6,6 +6,9 @@
 
 #include "common/core/clock.h"
 #include "common/ext/json.h"
+#include "ctl/access/rest.h"
+#include "ctl/access/view.h"
+#include "ctl/terminal/table.h"
 #include "ctl/terminal/text.h"
 
 #define POLL_MS		500

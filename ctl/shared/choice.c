@@ -8,7 +8,10 @@
 #include "common/ext/json.h"
 #include "common/model/cluster.h"
 #include "ctl/access/groups.h"
+#include "ctl/shared/member_table.h"
 #include "ctl/shared/operations.h"
+#include "ctl/terminal/fail.h"
+#include "ctl/terminal/prompt.h"
 
 #define IDENTITY_WAIT_MS 5000 /* a member waits 2 s for a PostgreSQL that hangs */
 

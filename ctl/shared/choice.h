@@ -1,7 +1,9 @@
 /* The members that a command of the control tool is for: chosen by role and name, shown, confirmed.
  * Part of pgregentctl. */
 #pragma once
-#include "ctl/ctl.h"
+#include "ctl/access/rest.h"
+#include "ctl/access/view.h"
+#include "ctl/terminal/args.h"
 
 #define SHORT_WAIT_MS 35000 /* for what a member answers at once, also while its store is slow */
 

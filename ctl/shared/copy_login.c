@@ -6,9 +6,10 @@
 #include "common/core/str.h"
 #include "common/ext/json.h"
 #include "common/model/temporary_copy.h"
-#include "ctl/shared/backup.h"
-#include "ctl/access/root.h"
 #include "ctl/access/login.h"
+#include "ctl/access/root.h"
+#include "ctl/shared/backup.h"
+#include "ctl/terminal/fail.h"
 
 #define SQL_BYTES 1024
 

@@ -3,7 +3,7 @@
 #pragma once
 #include "common/ext/sql.h"
 #include "common/model/session_options.h"
-#include "ctl/ctl.h"
+#include "ctl/access/view.h"
 
 /* For the superuser's own statements in a user's database, in the copy and in the cluster. */
 #define COPY_ADMIN_OPTIONS SESSION_OPTIONS USER_DATABASE_OPTIONS " -c statement_timeout=0"

@@ -3,11 +3,14 @@
 
 #include "common/core/clock.h"
 #include "common/status/catalogue.h"
+#include "ctl/access/groups.h"
+#include "ctl/access/source.h"
 #include "ctl/shared/backup.h"
 #include "ctl/shared/bar.h"
-#include "ctl/terminal/text.h"
-#include "ctl/access/groups.h"
+#include "ctl/terminal/fail.h"
 #include "ctl/terminal/interrupt.h"
+#include "ctl/terminal/prompt.h"
+#include "ctl/terminal/text.h"
 
 #define PATIENCE_MS 120000 /* without any change, while no member reports work */
 #define POLL_MIN_MS 100

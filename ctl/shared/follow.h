@@ -1,7 +1,8 @@
 /* What restore and pg-upgrade have in common. The members do the work; the command reads their
  * state, asks the user, sends a request, and follows the phases. Part of pgregentctl. */
 #pragma once
-#include "ctl/ctl.h"
+#include "ctl/access/view.h"
+#include "ctl/terminal/args.h"
 
 #define FOLLOW_REQUEST_MS 40000
 

@@ -8,6 +8,8 @@
 #include "common/core/wait.h"
 #include "common/ext/json.h"
 #include "common/model/held_work.h"
+#include "ctl/access/rest.h"
+#include "ctl/terminal/fail.h"
 
 #define REPORT_MS  5000
 #define PATCH_MS   40000

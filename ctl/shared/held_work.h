@@ -1,7 +1,7 @@
 /* What a command does to subscriptions and background workers; see docs/reference/held-work.md.
  * Part of pgregentctl. */
 #pragma once
-#include "ctl/ctl.h"
+#include "ctl/access/view.h"
 #include "ctl/shared/other_site.h"
 
 #define HELD_WORK_CURE "status then names the way to set them up again"

@@ -3,6 +3,8 @@
 
 #include "common/core/clock.h"
 #include "common/status/intent.h"
+#include "ctl/access/document.h"
+#include "ctl/terminal/fail.h"
 
 void view_operations(const struct view *v, struct operations *out)
 {

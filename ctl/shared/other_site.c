@@ -9,8 +9,12 @@
 #include "common/ext/sql.h"
 #include "common/model/managed.h"
 #include "common/model/session_options.h"
+#include "ctl/access/document.h"
 #include "ctl/access/gather.h"
+#include "ctl/access/rest.h"
+#include "ctl/access/source.h"
 #include "ctl/shared/site_servers.h"
+#include "ctl/terminal/fail.h"
 
 #define QUERY_MS    5000
 #define CATCH_UP_MS 15000

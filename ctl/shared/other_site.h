@@ -1,7 +1,7 @@
 /* The site that pgregent init --standby-of has linked to this cluster. Its servers are asked
  * themselves, because its DCS cannot be read from here. Part of pgregentctl. */
 #pragma once
-#include "ctl/ctl.h"
+#include "ctl/access/view.h"
 
 /* The section standby_cluster that follows it, as a new reference. NULL: there is no such site. */
 json_t *other_site_section(struct ctl *c, const char *scope);

@@ -9,6 +9,7 @@
 #include "common/ext/json.h"
 #include "common/status/catalogue.h"
 #include "common/status/status.h"
+#include "ctl/access/view.h"
 
 #define RESPONSE_MS    3000 /* for each of at most three rounds of requests */
 #define WARNINGS_MAX   3

@@ -2,7 +2,7 @@
  * It changes neither standard output nor the exit status, takes a few seconds at most, and prints
  * nothing if the member runs Patroni or does not respond. Part of pgregentctl. */
 #pragma once
-#include "ctl/ctl.h"
+#include "ctl/access/rest.h"
 
 struct refusal {
 	const json_t *member; /* that responded; NULL = the agent of this node */

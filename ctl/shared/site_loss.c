@@ -6,7 +6,9 @@
 #include "common/core/str.h"
 #include "common/ext/json.h"
 #include "common/model/history.h"
+#include "ctl/access/view.h"
 #include "ctl/shared/site_servers.h"
+#include "ctl/terminal/fail.h"
 
 #define ROWS_MAX       4096
 #define TIME_BYTES     32

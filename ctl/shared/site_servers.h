@@ -1,7 +1,7 @@
 /* Questions to the PostgreSQL servers of two linked sites. Part of pgregentctl. */
 #pragma once
 #include "common/ext/sql.h"
-#include "ctl/ctl.h"
+#include "ctl/access/view.h"
 
 #define SITE_TEXT_BYTES 4096
 

@@ -14,7 +14,7 @@
 #include "common/core/child.h"
 #include "common/core/file.h"
 #include "common/core/signals.h"
-#include "ctl/ctl.h"
+#include "ctl/terminal/fail.h"
 
 #define CHUNK_BYTES	 4096
 #define INHERITED_FD_MAX 1024

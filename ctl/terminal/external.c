@@ -14,7 +14,7 @@
 #include "common/core/limits.h"
 #include "common/core/root.h"
 #include "common/core/str.h"
-#include "ctl/ctl.h"
+#include "ctl/terminal/fail.h"
 
 static bool find_first(const char *const names[3], char *out, size_t len)
 {

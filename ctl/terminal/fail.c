@@ -3,7 +3,7 @@
 #include <stdlib.h>
 
 #include "common/core/root.h"
-#include "ctl/ctl.h"
+#include "ctl/terminal/fail.h"
 
 static const char *prog_name = "pgregentctl";
 static const char *command_name, *command_words;

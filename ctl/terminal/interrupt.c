@@ -4,6 +4,7 @@
 #include <signal.h>
 
 #include "common/core/clock.h"
+#include "ctl/terminal/fail.h"
 
 static volatile sig_atomic_t interrupted;
 

@@ -8,7 +8,8 @@
 
 #include "common/core/str.h"
 #include "common/core/text_input.h"
-#include "ctl/ctl.h"
+#include "ctl/terminal/fail.h"
+#include "ctl/terminal/prompt.h"
 
 #define ASK_MAX 100 /* a stream of nonsense is not a user */
 
@@ -113,20 +114,4 @@ bool prompt_confirm(const char *text)
 		printf("Error: invalid input\n");
 	}
 	return false;
-}
-
-void put_copy(char *dst, size_t dst_len, const char *src)
-{
-	if (!str_copy(dst, dst_len, src))
-		fail("Longer than %zu bytes: %s", dst_len - 1, src);
-}
-
-void put_format(char *dst, size_t dst_len, const char *fmt, ...)
-{
-	va_list ap;
-	va_start(ap, fmt);
-	int n = vsnprintf(dst, dst_len, fmt, ap);
-	va_end(ap);
-	if (n < 0 || (size_t)n >= dst_len)
-		fail("Longer than %zu bytes: %s", dst_len - 1, dst);
 }

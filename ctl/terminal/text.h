@@ -1,4 +1,4 @@
-/* Text for people on standard output: colour, wrapped paragraphs, times, conditions. Text from
+/* Text for people on standard output: colour, wrapped paragraphs, times, JSON. Text from
  * other members is printed with its control characters escaped. Part of pgregentctl. */
 #pragma once
 #include "common/status/catalogue.h"
@@ -15,12 +15,4 @@ enum colour text_colour_of_level(const char *level); /* "ok", "info", "warning",
 void text_paragraph(enum colour colour, const char *label, unsigned indent, const char *text);
 /* "2031-01-01 03:00:00" in local time, with milliseconds if asked for. */
 void text_add_time(struct buf *out, int64_t wall_us, bool milliseconds);
-/* One condition of a status document: who has it, since when, and what to do. */
-void text_print_condition(const json_t *status, const json_t *condition);
-/* All conditions of the document; one that several members have is printed once. */
-void text_print_causes(const json_t *status);
-void text_print_health(const json_t *status);
-/* cmd_events.c: one line of the timeline, and the width of its column of members. */
-void events_print_one(const json_t *event, unsigned name_columns);
-unsigned events_name_columns(const json_t *events);
 void text_print_json(const json_t *doc, bool one_line);

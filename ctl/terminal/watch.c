@@ -7,7 +7,8 @@
 #include "common/core/clock.h"
 #include "common/core/str.h"
 #include "common/core/wait.h"
-#include "ctl/ctl.h"
+#include "ctl/terminal/fail.h"
+#include "ctl/terminal/watch.h"
 
 #define INTERVAL_MAX_S 86400
 

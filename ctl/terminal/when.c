@@ -15,7 +15,7 @@
 #include "common/core/iso8601.h"
 #include "common/core/str.h"
 #include "common/model/timestamp.h"
-#include "ctl/ctl.h"
+#include "ctl/terminal/fail.h"
 
 #define TEXT_MAX    120
 #define SPAN_MAX_MS (50 * 366 * INT64_C(86400000))

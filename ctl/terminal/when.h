@@ -19,3 +19,7 @@ struct when {
 };
 
 MUST_USE bool when_read(const char *text, int64_t now_us, struct when *out);
+/* --scheduled to ISO 8601 with offset; "" = now. False: not understood. */
+MUST_USE bool when_parse(const char *text, char *out, size_t out_len);
+void when_example(char *out, size_t out_len);			 /* one hour from now */
+void when_stamp(char *out, size_t out_len, int fraction_digits); /* local time, now */

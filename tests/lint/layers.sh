@@ -8,6 +8,7 @@ base="common/core/ common/ext/ common/model/"
 pure="common/model/ common/core/str.h common/core/utf8.h common/core/hash.h common/core/limits.h common/core/minmax.h common/core/invariant.h common/core/hash.h common/core/ipc/vip_contract.h"
 # The subjects of the HA rules. Each may include only those before it.
 subjects="base|citus|slots|sync|failsafe|cluster_ops|eligibility|switchover|space|bootstrap|repair|replica|outage|leader|election|requests|postgres|stop|lease"
+below_commands="common/ ctl/ctl.h ctl/(terminal|access|shared)/ ctl/commands/commands.h"
 allowed() { # file -> regular expressions, separated by spaces, for the start of what it may include
 	case $1 in
 	common/core/*) echo "common/core/" ;;
@@ -59,7 +60,18 @@ allowed() { # file -> regular expressions, separated by spaces, for the start of
 	worker/oneshot/*) echo "common/ worker/config/config.h worker/postgres/ worker/oneshot/" ;;
 	worker/*) echo "common/ worker/[^/]*$ worker/(base|store|peers|pooler|server|config|requests|checks|explain|publish|oneshot|ha|postgres)/" ;;
 	api/*) echo "common/ api/" ;;
-	ctl/*) echo "common/ ctl/" ;;
+	# The layers of pgregentctl, from the lowest. A command includes no other command, unless it runs that one as a step of its own.
+	ctl/ctl.h) echo "common/" ;;
+	ctl/terminal/*) echo "common/ ctl/ctl.h ctl/terminal/" ;;
+	ctl/access/*) echo "common/ ctl/ctl.h ctl/(terminal|access)/" ;;
+	ctl/shared/*) echo "common/ ctl/ctl.h ctl/(terminal|access|shared)/" ;;
+	ctl/commands/report/*) echo "$below_commands ${1%/*}/ ctl/commands/doctor/doctor.h" ;;
+	ctl/commands/create_app/*) echo "$below_commands ${1%/*}/ ctl/commands/connect/connect.h" ;;
+	ctl/commands/*/*) echo "$below_commands ${1%/*}/" ;;
+	ctl/commands/*) echo "$below_commands" ;;
+	ctl/companions/*) echo "common/ ctl/terminal/args.h ctl/companions/" ;;
+	ctl/*/*) ;;
+	ctl/*) echo "$below_commands ctl/[^/]*$ ctl/companions/companions.h" ;;
 	tests/*) echo "common/ supervisor/ worker/ api/ ctl/ tests/" ;;
 	esac
 }
@@ -73,6 +85,21 @@ while IFS= read -r file; do
 		fi
 	done < <(sed -nE 's/^[[:space:]]*#[[:space:]]*include[[:space:]]*"([^"]+)".*/\1/p' "$file")
 done < <(tests/run/source-files.sh '*.c' '*.h')
+# Each file or folder of ctl/commands has the name of a command that it defines, and no other place defines one.
+while read -r name; do
+	grep -qs "^void cmd_$name(" "ctl/commands/$name.c" "ctl/commands/$name/$name.c" && continue
+	echo "neither ctl/commands/$name.c nor ctl/commands/$name/$name.c defines cmd_$name()"
+	bad=$((bad + 1))
+done < <(tests/run/source-files.sh 'ctl/commands/*.c' | cut -d / -f 3 | sed 's/\.c$//' | sort -u)
+while read -r file; do
+	echo "$file defines a command, which belongs in ctl/commands/NAME.c or ctl/commands/NAME/NAME.c"
+	bad=$((bad + 1))
+done < <(tests/run/source-files.sh 'ctl/*.c' | grep -vE '^ctl/commands/(\w+)(/\1)?\.c$' | xargs grep -l '^void cmd_')
+# Every layer includes ctl/ctl.h, so the check of includes could not see a call to a function that is declared there.
+if grep -HnE '^\w.*\(' ctl/ctl.h; then
+	echo "ctl/ctl.h may not declare a function"
+	bad=$((bad + 1))
+fi
 # A room's struct is written in its own directory: others call. main.c and inbox.c connect the rooms; the settings on the
 # ground floor are made by config.c.
 while IFS= read -r line; do

@@ -9,7 +9,11 @@
 #include "common/core/str.h"
 #include "common/ext/json.h"
 #include "ctl/access/gather.h"
+#include "ctl/access/source.h"
+#include "ctl/commands/commands.h"
+#include "ctl/terminal/fail.h"
 #include "ctl/terminal/text.h"
+#include "ctl/terminal/watch.h"
 
 #define INDENT 4
 

@@ -1,6 +1,7 @@
 /* The connection strings, for the commands connect and create-app. Part of pgregentctl. */
 #pragma once
 #include "ctl/ctl.h"
+#include "ctl/terminal/args.h"
 
 /* The object of common/config/connection.h that the members report, as a new reference. Ends the
  * run if there is none. */

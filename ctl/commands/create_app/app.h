@@ -1,6 +1,7 @@
 /* The parts of create-app. Part of pgregentctl. */
 #pragma once
 #include "ctl/access/login.h"
+#include "ctl/access/view.h"
 
 #define APP_OPTIONS                                                                                \
 	"-c search_path=pg_catalog -c role=none -c statement_timeout=0 -c lock_timeout=0"          \

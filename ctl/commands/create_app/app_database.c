@@ -5,7 +5,9 @@
 
 #include "common/config/sections/pooler.h"
 #include "common/core/str.h"
+#include "ctl/access/login.h"
 #include "ctl/commands/create_app/app.h"
+#include "ctl/terminal/fail.h"
 
 #define SQL_BYTES 2048
 

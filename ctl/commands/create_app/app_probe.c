@@ -5,7 +5,11 @@
 #include "common/config/sections/pooler.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
+#include "ctl/access/document.h"
+#include "ctl/access/login.h"
+#include "ctl/access/view.h"
 #include "ctl/commands/create_app/app.h"
+#include "ctl/terminal/fail.h"
 
 #define PROBE_WAIT_MS 30000
 #define PROBE_POLL_MS 250

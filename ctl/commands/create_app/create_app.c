@@ -9,11 +9,15 @@
 #include "common/core/str.h"
 #include "common/ext/json.h"
 #include "common/model/applications.h"
-#include "ctl/commands/connect/connect.h"
-#include "ctl/terminal/text.h"
 #include "ctl/access/groups.h"
-#include "ctl/shared/operations.h"
+#include "ctl/access/login.h"
+#include "ctl/access/source.h"
+#include "ctl/commands/commands.h"
+#include "ctl/commands/connect/connect.h"
 #include "ctl/commands/create_app/app.h"
+#include "ctl/shared/operations.h"
+#include "ctl/terminal/fail.h"
+#include "ctl/terminal/text.h"
 
 #define NAME_BYTES_MAX 63
 #define SQL_BYTES      2048

@@ -7,6 +7,7 @@
 #include "common/ext/library.h"
 #include "common/ext/tls_library.h"
 #include "common/ext/json.h"
+#include "ctl/access/file_tail.h"
 #include "ctl/commands/doctor/doctor.h"
 #include "ctl/terminal/text.h"
 
@@ -60,7 +61,7 @@ static enum err_code read_facts(
 	AUTO(buf) pem = BUF_INIT(FILE_BYTES + 1);
 	gnutls_x509_crt_t list[CERTIFICATES_MAX];
 	unsigned count = CERTIFICATES_MAX;
-	int error = doctor_read_tail(path, FILE_BYTES, &pem, NULL);
+	int error = file_tail_read(path, FILE_BYTES, &pem, NULL);
 	if (error != 0)
 		return err_set(err, ERR_SYS, error, "could not read %s", path);
 	enum err_code rc = open_library(err);

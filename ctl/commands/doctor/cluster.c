@@ -7,7 +7,10 @@
 #include "common/core/str.h"
 #include "common/ext/json.h"
 #include "common/status/status.h"
+#include "ctl/access/rest.h"
+#include "ctl/access/view.h"
 #include "ctl/commands/doctor/doctor.h"
+#include "ctl/terminal/fail.h"
 
 #define CHECKS_MS	   12000 /* longer than pgregent-api waits for its worker */
 #define SKEW_MAX_US	   2000000

@@ -8,6 +8,9 @@
 #include "common/ext/json.h"
 #include "common/status/status.h"
 #include "ctl/access/gather.h"
+#include "ctl/access/source.h"
+#include "ctl/commands/commands.h"
+#include "ctl/terminal/fail.h"
 #include "ctl/terminal/text.h"
 
 #define INDENT	   10

@@ -36,8 +36,6 @@ void doctor_check_fences(struct doctor *d);
 void doctor_find_node(struct doctor *d);
 /* A relative name starts from the agent's working directory. False: NULL, empty or too long. */
 MUST_USE bool doctor_path(const struct doctor *d, const char *name, char out[static LIMIT_PATH]);
-/* Appends at most the last max_bytes of a regular file. Returns 0, or an errno. */
-int doctor_read_tail(const char *path, size_t max_bytes, struct buf *out, bool *out_cut);
 void doctor_check_address(struct doctor *d);
 void doctor_check_memory(struct doctor *d);
 

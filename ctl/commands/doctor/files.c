@@ -11,7 +11,9 @@
 #include "common/core/str.h"
 #include "common/ext/json.h"
 #include "common/model/stores.h"
+#include "ctl/access/view.h"
 #include "ctl/commands/doctor/doctor.h"
+#include "ctl/terminal/fail.h"
 
 enum file_kind { FILE_CERTIFICATE, FILE_AUTHORITIES, FILE_KEY, FILE_POSTGRES_KEY };
 

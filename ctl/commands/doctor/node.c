@@ -1,7 +1,6 @@
 /* Finds the member that runs on this machine, and checks the machine's memory.
  * Part of pgregentctl. */
 #include <errno.h>
-#include <fcntl.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -11,7 +10,11 @@
 #include "common/core/str.h"
 #include "common/ext/json.h"
 #include "common/status/catalogue.h"
+#include "ctl/access/file_tail.h"
+#include "ctl/access/rest.h"
+#include "ctl/access/view.h"
 #include "ctl/commands/doctor/doctor.h"
+#include "ctl/terminal/fail.h"
 
 #define SHARED_BUFFERS_PERCENT 60
 #define SMALL_FILE_BYTES       16384
@@ -28,32 +31,6 @@ bool doctor_path(const struct doctor *d, const char *name, char out[static LIMIT
 	return name[0] == '/' || directory == NULL
 		       ? str_copy(out, LIMIT_PATH, name)
 		       : str_format(out, LIMIT_PATH, "%s/%s", directory, name);
-}
-
-int doctor_read_tail(const char *path, size_t max_bytes, struct buf *out, bool *out_cut)
-{
-	struct stat st;
-	char chunk[8192];
-	AUTO_FD fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK | O_NOCTTY);
-	if (fd < 0 || fstat(fd, &st) < 0)
-		return errno;
-	if (!S_ISREG(st.st_mode))
-		return EINVAL;
-	bool cut = st.st_size > (off_t)max_bytes;
-	if (cut && lseek(fd, st.st_size - (off_t)max_bytes, SEEK_SET) < 0)
-		return errno;
-	if (out_cut != NULL)
-		*out_cut = cut;
-	for (size_t left = max_bytes; left > 0;) {
-		ssize_t n = read(fd, chunk, left < sizeof(chunk) ? left : sizeof(chunk));
-		if (n < 0)
-			return errno;
-		if (n == 0)
-			break;
-		buf_add(out, chunk, (size_t)n);
-		left -= (size_t)n;
-	}
-	return out->failed ? ENOMEM : 0;
 }
 
 /* A member's file can be used on any machine. It describes this one if its data directory is here.
@@ -107,7 +84,7 @@ static int64_t lowest_limit(const char *mount, char *group, const char *file, in
 		char path[2 * LIMIT_PATH];
 		*end = '\0';
 		if (!str_format(path, sizeof(path), "%s%s/%s", mount, group, file) ||
-			doctor_read_tail(path, SMALL_FILE_BYTES, &text, NULL) != 0)
+			file_tail_read(path, SMALL_FILE_BYTES, &text, NULL) != 0)
 			continue;
 		int64_t bytes = strtoll(buf_str(&text), NULL, 10); /* "max" gives 0 */
 		limit = bytes > 0 && bytes < limit ? bytes : limit;
@@ -122,10 +99,10 @@ static int64_t memory_limit(struct doctor *d, int64_t ram)
 	AUTO(buf) groups = BUF_INIT(SMALL_FILE_BYTES + 1);
 	char path[LIMIT_PATH + 32], *rest = NULL;
 	put_format(path, sizeof(path), "%s/postmaster.pid", d->data_dir);
-	int error = doctor_read_tail(path, SMALL_FILE_BYTES, &pid, NULL);
+	int error = file_tail_read(path, SMALL_FILE_BYTES, &pid, NULL);
 	if (error == 0) {
 		put_format(path, sizeof(path), "/proc/%ld/cgroup", strtol(buf_str(&pid), NULL, 10));
-		error = doctor_read_tail(path, SMALL_FILE_BYTES, &groups, NULL);
+		error = file_tail_read(path, SMALL_FILE_BYTES, &groups, NULL);
 	}
 	if (error != 0) {
 		checks_skipped(d->doc, d->node, "the cgroup's memory limit",

@@ -18,13 +18,17 @@
 #include "common/ext/json.h"
 #include "common/ext/yaml.h"
 #include "common/status/intent.h"
-#include "ctl/commands/edit_config/overrides.h"
-#include "ctl/ctl.h"
 #include "ctl/access/gather.h"
-#include "ctl/terminal/text.h"
-#include "ctl/terminal/external.h"
-#include "ctl/terminal/diff.h"
+#include "ctl/access/rest.h"
+#include "ctl/access/source.h"
+#include "ctl/commands/commands.h"
+#include "ctl/commands/edit_config/overrides.h"
 #include "ctl/shared/operations.h"
+#include "ctl/terminal/diff.h"
+#include "ctl/terminal/external.h"
+#include "ctl/terminal/fail.h"
+#include "ctl/terminal/prompt.h"
+#include "ctl/terminal/text.h"
 
 #define PATCH_WAIT_MS 40000
 

@@ -7,9 +7,13 @@
 #include "common/core/str.h"
 #include "common/ext/json.h"
 #include "common/model/managed.h"
-#include "ctl/commands/doctor/doctor.h"
+#include "ctl/access/file_tail.h"
 #include "ctl/access/gather.h"
+#include "ctl/access/rest.h"
+#include "ctl/access/source.h"
+#include "ctl/commands/commands.h"
 #include "ctl/commands/generate/generate.h"
+#include "ctl/terminal/fail.h"
 
 #define PLAIN	 "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-"
 #define CA_BYTES (4 * 1024 * 1024)
@@ -58,7 +62,7 @@ static void print_ca(const json_t *config)
 		fail("Neither ctl.cacert nor restapi.cafile is set, so the generated "
 		     "configurations "
 		     "need no certificate authority");
-	int error = doctor_read_tail(path, CA_BYTES, &pem, NULL);
+	int error = file_tail_read(path, CA_BYTES, &pem, NULL);
 	if (error != 0)
 		fail("Could not read %s: %s", path, strerror(error));
 	for (const char *from, *to = buf_str(&pem);

@@ -4,6 +4,7 @@
 
 #include "common/core/embed.h"
 #include "ctl/commands/generate/generate.h"
+#include "ctl/terminal/fail.h"
 
 EMBED(file_alerts, "conf/prometheus/alerts.yml");
 

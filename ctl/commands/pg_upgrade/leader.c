@@ -6,6 +6,9 @@
 
 #include "common/core/clock.h"
 #include "common/ext/json.h"
+#include "ctl/access/rest.h"
+#include "ctl/terminal/fail.h"
+#include "ctl/terminal/watch.h"
 
 #define REQUEST_MS  25000
 #define PATIENCE_MS 60000

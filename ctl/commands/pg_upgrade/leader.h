@@ -1,6 +1,6 @@
 /* What pgregentctl pg-upgrade asks of the new version's primary. */
 #pragma once
-#include "ctl/ctl.h"
+#include "ctl/access/view.h"
 
 /* Fails unless a member of the new version acknowledges a commit within a minute. */
 void pg_upgrade_need_commit(struct ctl *c, const struct view *v, int major);

@@ -10,11 +10,19 @@
 #include "common/model/defaults.h"
 #include "common/model/held_work.h"
 #include "common/model/site.h"
-#include "ctl/ctl.h"
+#include "ctl/access/document.h"
+#include "ctl/access/rest.h"
+#include "ctl/access/source.h"
+#include "ctl/commands/commands.h"
+#include "ctl/commands/promote_cluster/role_change_loss.h"
 #include "ctl/shared/held_work.h"
+#include "ctl/shared/member_table.h"
 #include "ctl/shared/operations.h"
 #include "ctl/shared/other_site.h"
-#include "ctl/commands/promote_cluster/role_change_loss.h"
+#include "ctl/terminal/fail.h"
+#include "ctl/terminal/prompt.h"
+#include "ctl/terminal/watch.h"
+#include "ctl/terminal/when.h"
 
 #define PATCH_WAIT_MS	    40000
 #define STATUS_WAIT_MS	    5000

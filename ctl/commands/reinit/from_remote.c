@@ -9,10 +9,17 @@
 #include "common/model/rebuild_order.h"
 #include "common/status/status.h"
 #include "ctl/access/gather.h"
-#include "ctl/terminal/text.h"
 #include "ctl/access/groups.h"
-#include "ctl/terminal/interrupt.h"
+#include "ctl/access/rest.h"
+#include "ctl/access/source.h"
+#include "ctl/commands/reinit/from_remote.h"
+#include "ctl/shared/config_patch.h"
+#include "ctl/shared/member_table.h"
 #include "ctl/shared/operations.h"
+#include "ctl/terminal/fail.h"
+#include "ctl/terminal/interrupt.h"
+#include "ctl/terminal/prompt.h"
+#include "ctl/terminal/text.h"
 
 #define POLL_MS	    1000
 #define ASK_MS	    15000  /* for a member to reach the remote primary */
@@ -260,7 +267,7 @@ static void read_and_check(struct rebuild *r, const struct args *a)
 	check_members(r);
 }
 
-void cmd_rebuild(struct ctl *c, const struct args *a)
+void reinit_from_remote(struct ctl *c, const struct args *a)
 {
 	struct rebuild r = { .c = c, .said = json_object() };
 	if (a->word_count > 1 || args_has(a, "from-leader"))

@@ -14,6 +14,7 @@
 #include "common/core/file.h"
 #include "common/core/iso8601.h"
 #include "common/core/root.h"
+#include "ctl/terminal/fail.h"
 
 #define BLOCK	  512
 #define DIRECTORY "pgregent-report"

@@ -6,8 +6,10 @@
 #include "common/core/child.h"
 #include "common/core/root.h"
 #include "common/ext/json.h"
-#include "ctl/commands/report/archive.h"
+#include "ctl/access/file_tail.h"
 #include "ctl/commands/doctor/doctor.h"
+#include "ctl/commands/report/archive.h"
+#include "ctl/terminal/fail.h"
 
 #define TAIL_BYTES    (1024 * 1024)
 #define JOURNAL_LINES "5000"
@@ -33,7 +35,7 @@ static bool add_file(struct archive *a, const char *name, const char *path)
 {
 	AUTO(buf) log = BUF_INIT(TAIL_BYTES + 1);
 	bool cut = false;
-	int error = doctor_read_tail(path, TAIL_BYTES, &log, &cut);
+	int error = file_tail_read(path, TAIL_BYTES, &log, &cut);
 	if (error != 0)
 		archive_omit(a, name, "could not read %s: %s", path, strerror(error));
 	else
@@ -60,7 +62,7 @@ static bool add_postgres_log(struct archive *a, const struct doctor *d)
 	AUTO(buf) list = BUF_INIT(4 * LIMIT_PATH + 1);
 	char path[5 * LIMIT_PATH + 2];
 	put_format(path, sizeof(path), "%s/current_logfiles", d->data_dir);
-	int error = doctor_read_tail(path, 4 * LIMIT_PATH, &list, NULL);
+	int error = file_tail_read(path, 4 * LIMIT_PATH, &list, NULL);
 	const char *name = strchr(buf_str(&list), ' ');
 	if (error != 0 && error != ENOENT) {
 		archive_omit(a, "postgresql.log", "could not read %s: %s", path, strerror(error));

@@ -10,9 +10,14 @@
 #include "common/core/root.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
-#include "ctl/commands/report/archive.h"
-#include "ctl/commands/doctor/doctor.h"
+#include "ctl/access/file_tail.h"
 #include "ctl/access/gather.h"
+#include "ctl/access/rest.h"
+#include "ctl/access/source.h"
+#include "ctl/commands/commands.h"
+#include "ctl/commands/doctor/doctor.h"
+#include "ctl/commands/report/archive.h"
+#include "ctl/terminal/fail.h"
 
 #define CONFIG_MS 3000
 
@@ -41,7 +46,7 @@ static json_t *dynamic_config(const struct doctor *d, const char **out_source)
 		return config;
 	*out_source = "the dynamic configuration, as last saved in the data directory";
 	put_format(path, sizeof(path), "%s/patroni.dynamic.json", d->data_dir);
-	return doctor_read_tail(path, ARCHIVE_TEXT_BYTES / 2, &text, NULL) == 0
+	return file_tail_read(path, ARCHIVE_TEXT_BYTES / 2, &text, NULL) == 0
 		       ? json_read(buf_str(&text), text.len, NULL)
 		       : NULL;
 }

@@ -7,12 +7,19 @@
 #include "common/core/clock.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
-#include "ctl/shared/choice.h"
-#include "ctl/shared/bar.h"
-#include "ctl/shared/refusal.h"
+#include "ctl/access/document.h"
 #include "ctl/access/groups.h"
-#include "ctl/terminal/interrupt.h"
+#include "ctl/access/rest.h"
+#include "ctl/access/source.h"
+#include "ctl/commands/commands.h"
 #include "ctl/commands/restart/plan.h"
+#include "ctl/commands/restart/restart.h"
+#include "ctl/shared/bar.h"
+#include "ctl/shared/choice.h"
+#include "ctl/shared/refusal.h"
+#include "ctl/terminal/fail.h"
+#include "ctl/terminal/interrupt.h"
+#include "ctl/terminal/prompt.h"
 #include "ctl/terminal/when.h"
 
 #define REPLAY_WAIT_MS 30000
@@ -257,7 +264,7 @@ void cmd_restart(struct ctl *c, const struct args *a)
 	const char *given = args_value(a, "scheduled");
 	if (args_has(a, "rolling") || args_has(a, "all") || args_has(a, "step-timeout") ||
 		args_has(a, "allow-fewer-standbys")) {
-		cmd_restart_rolling(c, a);
+		restart_rolling(c, a);
 		return;
 	}
 	if (args_has(a, "pending") && (given == NULL || str_eq(given, "now")))

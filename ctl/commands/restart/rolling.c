@@ -9,14 +9,22 @@
 #include "common/core/root.h"
 #include "common/core/str.h"
 #include "common/status/server_version.h"
-#include "ctl/shared/choice.h"
 #include "ctl/access/gather.h"
-#include "ctl/terminal/text.h"
 #include "ctl/access/groups.h"
-#include "ctl/terminal/interrupt.h"
-#include "ctl/shared/operations.h"
+#include "ctl/access/rest.h"
+#include "ctl/access/source.h"
+#include "ctl/commands/restart/plan.h"
+#include "ctl/commands/restart/restart.h"
 #include "ctl/commands/restart/run.h"
 #include "ctl/commands/restart/survey.h"
+#include "ctl/shared/choice.h"
+#include "ctl/shared/group_prompt.h"
+#include "ctl/shared/operations.h"
+#include "ctl/terminal/fail.h"
+#include "ctl/terminal/interrupt.h"
+#include "ctl/terminal/prompt.h"
+#include "ctl/terminal/text.h"
+#include "ctl/terminal/watch.h"
 
 #define STEP_DEFAULT_S 600
 #define STEP_MAX_S     86400
@@ -368,7 +376,7 @@ static void plan_and_ask(struct rolling_run *r, const struct args *a, const stru
 	}
 }
 
-void cmd_restart_rolling(struct ctl *c, const struct args *a)
+void restart_rolling(struct ctl *c, const struct args *a)
 {
 	static struct rolling_run r; /* large */
 	static struct choice ch;
@@ -377,7 +385,7 @@ void cmd_restart_rolling(struct ctl *c, const struct args *a)
 	take_options(&r, a);
 	name_owner(&r);
 	r.options.run = r.owner;
-	groups_ask(c, a->words[0], args_has(a, "force"));
+	group_prompt(c, a->words[0], args_has(a, "force"));
 	choice_make(c, a, a->words + 1, a->word_count - 1, choice_role(a), false, &ch);
 	r.scope = ch.v.scope;
 	for (unsigned i = 0; i < ch.count; i++)

@@ -8,10 +8,12 @@
 #include "common/core/clock.h"
 #include "common/core/str.h"
 #include "common/status/server_version.h"
+#include "ctl/access/rest.h"
+#include "ctl/commands/restart/survey.h"
 #include "ctl/shared/bar.h"
 #include "ctl/shared/refusal.h"
+#include "ctl/terminal/fail.h"
 #include "ctl/terminal/interrupt.h"
-#include "ctl/commands/restart/survey.h"
 
 #define POLL_MS	   250
 #define SLOW_MS	   1000 /* between polls, once a wait has been reported */

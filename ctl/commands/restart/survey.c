@@ -11,7 +11,11 @@
 #include "common/core/utf8.h"
 #include "common/ext/json.h"
 #include "common/status/status.h"
+#include "ctl/access/document.h"
 #include "ctl/access/gather.h"
+#include "ctl/access/rest.h"
+#include "ctl/access/view.h"
+#include "ctl/terminal/fail.h"
 
 #define MEMBER_MS 5000 /* a member waits 2 s for a PostgreSQL that hangs */
 

@@ -6,6 +6,7 @@
 #include "common/model/managed.h"
 #include "common/model/restore_steps.h"
 #include "common/status/catalogue.h"
+#include "ctl/commands/restore/restore.h"
 #include "ctl/shared/backup.h"
 
 /* A standby cluster may stream from a replica, so every member is asked. */

@@ -8,10 +8,12 @@
 #include "common/core/str.h"
 #include "common/ext/json.h"
 #include "common/model/temporary_copy.h"
+#include "ctl/commands/restore/restore.h"
 #include "ctl/shared/backup.h"
 #include "ctl/shared/copy_login.h"
 #include "ctl/shared/follow.h"
 #include "ctl/shared/operations.h"
+#include "ctl/terminal/fail.h"
 
 #define SILENCE_MS 60000
 #define LINE_BYTES (8 * LIMIT_PATH)

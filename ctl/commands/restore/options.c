@@ -3,8 +3,11 @@
 
 #include "common/core/clock.h"
 #include "common/core/str.h"
-#include "ctl/shared/backup.h"
+#include "ctl/commands/restore/restore.h"
 #include "ctl/commands/restore/target.h"
+#include "ctl/shared/backup.h"
+#include "ctl/terminal/fail.h"
+#include "ctl/terminal/when.h"
 
 struct shown restore_target_text(const char *target)
 {

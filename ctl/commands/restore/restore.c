@@ -12,11 +12,15 @@
 #include "common/model/restore_steps.h"
 #include "common/model/temporary_copy.h"
 #include "common/status/catalogue.h"
+#include "ctl/access/source.h"
+#include "ctl/commands/commands.h"
+#include "ctl/commands/restore/restore.h"
 #include "ctl/shared/backup.h"
 #include "ctl/shared/follow.h"
 #include "ctl/shared/held_work.h"
-#include "ctl/terminal/interrupt.h"
 #include "ctl/shared/operations.h"
+#include "ctl/terminal/fail.h"
+#include "ctl/terminal/interrupt.h"
 
 #define MEMBER_KEYS_MS 40000
 #define SWITCH_TRIES   3

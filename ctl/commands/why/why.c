@@ -9,8 +9,12 @@
 #include "common/model/rules.h"
 #include "common/status/status.h"
 #include "ctl/access/gather.h"
-#include "ctl/terminal/text.h"
+#include "ctl/access/source.h"
+#include "ctl/commands/commands.h"
 #include "ctl/commands/why/rule_text.h"
+#include "ctl/shared/status_text.h"
+#include "ctl/terminal/fail.h"
+#include "ctl/terminal/text.h"
 
 #define INDENT		 12
 #define RECENT_US	 (600 * 1000000LL)

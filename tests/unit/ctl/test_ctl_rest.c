@@ -7,7 +7,8 @@
 #include <string.h>
 
 #include "common/ext/json.h"
-#include "ctl/ctl.h"
+#include "ctl/access/rest.h"
+#include "ctl/terminal/fail.h"
 
 #include <cmocka.h> /* its macro fail() is not ours */
 
