@@ -86,13 +86,14 @@ integration-debs: $(SERVERS)-servers
 # Released commits, built as they are: whoever runs one comes from there to this tree.
 RELEASED := ef0ced8 49ce6f8 2c97f47 3bb1fa84 0e334254
 integration-released: $(RELEASED:%=build/released/%.ready)
+integration-last-release: build/released/$(lastword $(RELEASED)).ready
 build/released/%.ready:
 	@tests/fetch/build-released.sh $* build/released/$*
 	@[ -e build/released/$*.unavailable ] || touch $@
 build/released-optimized/%.ready:
 	@tests/fetch/build-released.sh $* build/released-optimized/$* --optimize
 	@[ -e build/released-optimized/$*.unavailable ] || touch $@
-.PHONY: integration-debs integration-debs-full integration-released
+.PHONY: integration-debs integration-debs-full integration-released integration-last-release
 # The server module, for the installed PostgreSQL and for the versions that tests upgrade to. Debian's package of the headers would
 # install a compiler for JIT, so it is only unpacked.
 MODULE_FILES  := $(wildcard worker/programs/module/*)
