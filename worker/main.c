@@ -21,98 +21,12 @@
 #include "worker/oneshot/check_subscription.h"
 #include "worker/oneshot/deliver.h"
 #include "worker/oneshot/oneshot.h"
-#include "worker/server/backup/archive_check.h"
-#include "worker/server/backup/backup.h"
-#include "worker/server/observe.h"
-#include "worker/server/slots/slot_report.h"
-#include "worker/server/health/receiver_check.h"
-#include "worker/server/health/repair.h"
-#include "worker/server/health/database_check.h"
-#include "worker/server/remote_primary.h"
-#include "worker/server/replay_conflicts.h"
-#include "worker/server/health/service_checks.h"
-#include "worker/server/site.h"
-#include "worker/server/slots/slots.h"
-#include "worker/server/slots/standby_slots_apply.h"
-#include "worker/server/backup/temporary_copy.h"
-#include "worker/server/backup/verification.h"
-#include "worker/server/upkeep.h"
-#include "worker/server/stop_record.h"
-#include "worker/server/watchdog_orders.h"
 #include "worker/store/keeper.h"
 #include "worker/worker.h"
 
 #define SCRIPT_ENV_MAX 24576
 
 static struct worker worker; /* the process struct */
-
-static enum verify_demand demand_of(const struct requests *rq)
-{
-	if (rq->upgrade_id != 0)
-		return DEMAND_NO_JOB;
-	return rq->pg_upgrade_checks ? DEMAND_QUIET : DEMAND_NONE;
-}
-
-static bool primary_serves(const struct server *srv)
-{
-	return srv->pg.role == PG_ROLE_PRIMARY && srv->pg.state == PG_STATE_RUNNING &&
-	       srv->task == TASK_NONE;
-}
-
-static void assess_and_notify(struct worker *w)
-{
-	json_auto_t *status = verdict_follow(&w->explain);
-	notify_read_own_key(&w->notify);
-	if (w->requests.upgrade_id != 0)
-		notify_interrupt(&w->notify);
-	else if (status != NULL && !w->shutdown_asked)
-		notify_follow(&w->notify, status);
-}
-
-static void after_turn(struct loop *l, void *arg)
-{
-	struct worker *w = arg;
-	(void)l;
-	fast_failover_follow(
-		&w->fast_failover, primary_serves(&w->server), w->requests.upgrade_id != 0);
-	logfile_check(&w->config);
-	tls_watch_follow(&w->config);
-	if (w->store.fresh && !w->peers.name_checked)
-		peers_check_name(&w->peers);
-	/* The end of a bootstrap has a reload of its own. */
-	if (!w->server.pg.bootstrapping)
-		upkeep_catch_up(&w->server);
-	slots_sync_again(&w->server);
-	slot_report_follow(&w->server);
-	standby_slots_follow(&w->server);
-	backup_follow(&w->server);
-	verification_follow(&w->server, demand_of(&w->requests));
-	temporary_copy_follow(&w->server, w->requests.upgrade_id != 0 || w->shutdown_asked);
-	archive_check_follow(&w->server);
-	repair_follow(&w->server);
-	watchdog_follow_lease(&w->server);
-	observe_keep_proving(&w->server);
-	service_checks_follow(&w->server, explain_checked, &w->explain);
-	database_check_follow(&w->server, explain_checked, &w->explain);
-	receiver_check_follow(&w->server, explain_checked, &w->explain);
-	remote_primary_follow(&w->server, explain_checked, &w->explain);
-	replay_conflicts_follow(&w->server);
-	site_follow(&w->server);
-	etcd_nodes_follow(&w->etcd_nodes);
-	pooler_follow(&w->pooler);
-	stop_record_follow(&w->server);
-	graceful_stop_follow(w);
-	vip_follow(&w->vip,
-		w->server.host.pg.state == PG_PROC_RUNNING && w->server.pg.role == PG_ROLE_PRIMARY);
-	vip_check_follow(&w->vip_check, &w->server, vip_seen_from_outside(&w->vip), explain_checked,
-		&w->explain);
-	citus_follow(w->server.citus, w->server.task == TASK_PROMOTE);
-	forecaster_follow(&w->forecaster);
-	assess_and_notify(w);
-	saved_follow(&w->explain);
-	postponed_follow(w);
-	stale_publish(&w->g);
-}
 
 static void on_pg_change(struct pgctx *p, void *arg)
 {
@@ -196,7 +110,7 @@ static void on_signal(struct loop *l, int fd, short revents, void *arg)
 	struct signalfd_siginfo info;
 	while (read(fd, &info, sizeof(info)) == (ssize_t)sizeof(info)) {
 		/* Without a supervisor the worker is a witness of the dead-man's end
-		 * (ground/link.c). */
+		 * (base/link.c). */
 		if (supervised_alive(&w->g.link.sup))
 			_exit(0);
 	}
@@ -213,7 +127,7 @@ static enum err_code run(struct worker *w, const char *config, struct err *err)
 	enum err_code rc;
 	log_open("", 2, LOG_INFO);
 	loop_init(&w->g.loop);
-	w->g.loop.after_turn = after_turn;
+	w->g.loop.after_turn = after_events_run;
 	w->g.loop.after_arg = w;
 	w->g.stale.publish = on_stale;
 	w->g.stale.arg = w;

@@ -79,6 +79,8 @@ MUST_USE enum err_code inbox_open_citus(struct worker *w, struct err *err); /* a
 void turn_init(struct worker *w);
 void turn_start(struct worker *w); /* the first cycle begins */
 
+void after_events_run(struct loop *l, void *worker); /* after each iteration of the event loop */
+
 /* True: not now. postponed_follow(), after each turn of the loop, asks for it again in time. */
 bool postponed_member_key(struct worker *w);
 bool postponed_cycle(struct worker *w);
