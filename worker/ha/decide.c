@@ -181,7 +181,7 @@ static bool stage_is_stale(const struct step *s)
 
 /* Remembers the member list while the cluster has a leader. The leader race polls these members
  * even after their member keys have expired (A2). */
-static void remember_cluster(struct step *s)
+static void cluster_remember(struct step *s)
 {
 	struct ha_memory *m = s->m;
 	const struct cluster *c = s->c;
@@ -215,7 +215,7 @@ static void remember_cluster(struct step *s)
 
 /* Samples this member's LSN, so that the leader race can tell whether WAL still arrives (C1). It
  * samples once per loop_wait at most, because HA cycles may be milliseconds apart (A1). */
-static void remember_position(struct step *s)
+static void lsn_remember(struct step *s)
 {
 	struct ha_memory *m = s->m;
 	if (s->v->sql->valid && s->v->sql->in_recovery && s->v->sql->timeline > 0)
@@ -227,6 +227,73 @@ static void remember_position(struct step *s)
 	m->wal.lsn = my_position(s);
 	m->wal.sampled_ms = s->v->now_ms;
 }
+
+static void history_age_remember(struct step *s)
+{
+	s->history_is_older = history_predates_data(s->c, s->m);
+}
+
+/* Remembers when this worker first decided, and the longest ttl since then. */
+static void worker_life_remember(struct step *s)
+{
+	if (s->m->started_ms == 0)
+		s->m->started_ms = s->v->now_ms;
+	if (s->set->ttl_ms > s->m->ttl_most_ms)
+		s->m->ttl_most_ms = s->set->ttl_ms;
+}
+
+/* Each call of ha_step() updates the memory in this order, before any rule runs. The comment above
+ * a row says why it must follow or precede another row. The plan also lists their actions and log
+ * lines in this order. Add a row at the end, unless another row needs its result. */
+static void (*const memory_updates[])(struct step *) = {
+	race_remember,
+	cluster_remember,
+	lsn_remember,
+	/* After cluster_remember, because it needs the last leader once the key has expired. */
+	divergence_remember,
+	/* Before stop_remember, which clears stop.done when pgregentctl start has been given. This
+	 * row must still see that the member was stopped. */
+	returning_remember,
+	last_leader_remember,
+	/* After cluster_remember, for the last leader, and after divergence_remember, which clears
+	 * rewind.recovered_unchecked. Before worker_life_remember, because started_ms == 0 tells it
+	 * to read the previous worker's state from the member key. It runs before
+	 * history_age_remember, so it always sees history_is_older as false. */
+	stray_timeline_remember,
+	/* After divergence_remember and stray_timeline_remember, which also write the rewind state,
+	 * so that the result of a finished task takes precedence. */
+	task_ended,
+	/* After divergence_remember and task_ended, which record whether the data came from a
+	 * standby cluster's remote primary. */
+	history_age_remember,
+	/* After task_ended, because the end of maintenance mode must also discard the result of a
+	 * check for divergence that has just finished. */
+	pause_changed,
+	fencing_remember,
+	/* After pause_changed: it forgets pg_rewind's need for space once no rewind is due. */
+	space_remember,
+	on_stop_callback_remember,
+	promotion_remember,
+	commit_wait_remember,
+	/* After promotion_remember, because a promotion that replays WAL counts as recovery. */
+	outage_remember,
+	/* After lsn_remember, because it compares the standbys with the previous sample. It runs
+	 * before failsafe_remember, so it always sees failsafe_void as 0. */
+	unfit_remember,
+	follow_remember,
+	/* After pause_changed and history_age_remember, because it judges whether the WAL has
+	 * diverged. */
+	upstream_hold_remember,
+	/* After task_ended and pause_changed, because it judges by their rewind state. */
+	repair_remember,
+	op_remember,
+	stop_remember,
+	/* After lsn_remember, because new WAL is its evidence that this site serves. */
+	site_remember,
+	worker_life_remember,
+	/* After worker_life_remember, because its wait is a multiple of the longest ttl. */
+	failsafe_remember,
+};
 
 static void set_verdict(struct step *s)
 {
@@ -245,34 +312,8 @@ void ha_step(const struct ha_view *view, struct ha_memory *memory, const struct 
 	struct step s;
 	memset(plan, 0, offsetof(struct ha_plan, actions));
 	step_init(&s, view, memory, result != NULL ? result : &none, plan);
-	race_remember(&s);
-	remember_cluster(&s);
-	remember_position(&s);
-	divergence_remember(&s);
-	returning_remember(&s);
-	last_leader_remember(&s);
-	stray_timeline_remember(&s);
-	task_ended(&s);
-	s.history_is_older = history_predates_data(view->c, memory);
-	pause_changed(&s);
-	remember_fence(&s);
-	space_remember(&s);
-	remember_stop(&s);
-	promotion_remember(&s);
-	commit_wait_remember(&s);
-	outage_remember(&s);
-	unfit_remember(&s);
-	follow_remember(&s);
-	upstream_hold_remember(&s);
-	repair_remember(&s);
-	op_remember(&s);
-	stop_remember(&s);
-	site_remember(&s);
-	if (memory->started_ms == 0)
-		memory->started_ms = view->now_ms;
-	if (view->set->ttl_ms > memory->ttl_most_ms)
-		memory->ttl_most_ms = view->set->ttl_ms;
-	failsafe_remember(&s);
+	for (unsigned i = 0; i < sizeof(memory_updates) / sizeof(memory_updates[0]); i++)
+		memory_updates[i](&s);
 	s.key_must_expire =
 		outage_lets_key_expire(&s) || (fence_overdue(&s) && str_eq(s.leader, view->name));
 	if (s.key_must_expire)

@@ -30,8 +30,8 @@ bool rule_starting(struct step *s);
 
 /* server_state.c */
 bool rule_recovered(struct step *s);
-void remember_fence(struct step *s);
-void remember_stop(struct step *s);
+void fencing_remember(struct step *s);
+void on_stop_callback_remember(struct step *s);
 bool rule_fencing(struct step *s);
 bool rule_not_running(struct step *s);
 bool rule_facts_unknown(struct step *s);

@@ -35,7 +35,7 @@ bool rule_recovered(struct step *s)
 	return false;
 }
 
-void remember_fence(struct step *s)
+void fencing_remember(struct step *s)
 {
 	if (s->v->proc != PG_PROC_FENCING) {
 		s->m->postgres.fencing_ms = 0;
@@ -49,7 +49,7 @@ void remember_fence(struct step *s)
 
 /* Runs the on_stop callback after fencing, or after an immediate shutdown that no task ordered
  * (tasks run on_stop themselves). It must not be missed: it may remove a virtual IP address. */
-void remember_stop(struct step *s)
+void on_stop_callback_remember(struct step *s)
 {
 	const struct ha_view *v = s->v;
 	struct ha_postgres_memory *p = &s->m->postgres;
