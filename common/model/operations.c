@@ -36,8 +36,9 @@ struct cell {
 	enum reason reason;
 };
 
+/* GO has no comma, because cppcheck would take one for the end of an argument in ALWAYS(). */
 // clang-format off
-#define GO               { RULING_ALLOWED, false, 0 }
+#define GO               { .kind = RULING_ALLOWED }
 #define WARN(reason)     { RULING_WARNED, false, REASON_##reason }
 #define WARN_ITS(reason) { RULING_WARNED, true, REASON_##reason }
 #define NO(reason)       { RULING_REFUSED, false, REASON_##reason }

@@ -246,7 +246,8 @@ static void on_above(const struct zk_reply *r, void *arg)
 {
 	struct fetch *f = arg;
 	struct zookeeper *z = f->z;
-	bool lives = end(f, r->rc == ZNOAUTH ? &(struct zk_reply){ .rc = ZNONODE } : r);
+	static const struct zk_reply no_node = { .rc = ZNONODE };
+	bool lives = end(f, r->rc == ZNOAUTH ? &no_node : r);
 	free(f);
 	if (lives)
 		zk_view_check(z);

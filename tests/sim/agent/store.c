@@ -250,7 +250,9 @@ static void answered(struct sim *s, int node, struct sim_op *op)
 	struct sim_worker *w = &s->nodes[node].w;
 	if (again_with_new_lease(s, node, op) || again_when_given(s, node, op))
 		return;
-	struct sim_request req = op->answered ? (struct sim_request){ 0 } : take(w, op->id);
+	struct sim_request req = { 0 };
+	if (!op->answered)
+		req = take(w, op->id);
 	if (req.use != REQ_NONE) {
 		w->store_failing_ms = req.use == REQ_VIP ? w->store_failing_ms : 0;
 		traits_answer(s, node, op, &req);

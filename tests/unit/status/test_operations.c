@@ -128,7 +128,8 @@ static bool allows(enum operation_phase phase, enum cluster_command command, con
 	struct operations ops;
 	struct ruling r;
 	reach(phase, &ops);
-	return operations_allow(&ops, (struct intent){ command, member, NULL }, &r);
+	const struct intent intent = { command, member, NULL };
+	return operations_allow(&ops, intent, &r);
 }
 
 static void test_a_failover_and_the_ways_out_are_never_refused(void **state)

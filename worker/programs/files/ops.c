@@ -63,8 +63,10 @@ static enum err_code op_space(
 	if (disk_space_measure(&o->fs, &space, err) != ERR_OK)
 		return err->code;
 	buf_add(&out->data, &space, sizeof(space));
-	if (a->req->arg == 1)
-		buf_add(&out->data, &(int64_t){ disk_space_temporary(&o->fs) }, sizeof(int64_t));
+	if (a->req->arg == 1) {
+		int64_t temporary_bytes = disk_space_temporary(&o->fs);
+		buf_add(&out->data, &temporary_bytes, sizeof(temporary_bytes));
+	}
 	return ERR_OK;
 }
 

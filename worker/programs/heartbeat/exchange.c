@@ -134,6 +134,7 @@ static bool has_expired(const struct exchange *x, int64_t now_ms)
 
 static void request(struct exchange *x, int64_t now_ms, struct exchange_output *out)
 {
+	static const struct short_lease no_lease;
 	out->reports = x->lacked_answer = !all_have_answered(x);
 	x->requested_ms = now_ms;
 	if (x->first_request_ms == 0)
@@ -142,7 +143,7 @@ static void request(struct exchange *x, int64_t now_ms, struct exchange_output *
 	send_to_all(x,
 		(struct datagram){ .kind = DATAGRAM_REQUEST,
 			.leader = x->report.id,
-			.lease = has_expired(x, now_ms) ? (struct short_lease){ 0 } : x->own,
+			.lease = has_expired(x, now_ms) ? no_lease : x->own,
 			.sent_at_ms = now_ms },
 		out);
 }
