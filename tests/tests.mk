@@ -163,8 +163,8 @@ PAGE_PROGRAMS := $(patsubst tests/docs/%.c,$(B)/tests/docs/%,$(wildcard tests/do
 $(PAGE_PROGRAMS): %: %.o $(CONFIG_A) $(A_EXT)
 	$(call link,$^,$(LIBS_EXT) -lm)
 pages: $(PAGE_PROGRAMS)
-deps: $(PAGE_PROGRAMS) ## check includes, libraries and calls against the layers
-	@PAGES="$(PAGE_PROGRAMS)" tests/lint/layers.sh
+deps: all $(PAGE_PROGRAMS) ## check includes, libraries and calls against the layers
+	@BUILD=$(B) PAGES="$(PAGE_PROGRAMS)" tests/lint/layers.sh
 docs: $(PAGE_PROGRAMS) ## rewrite the pages of the manual that are generated from the code
 	@set -e; for p in $(PAGE_PROGRAMS); do name=$${p##*/}; $$p >docs/reference/$${name%_page}.md; done
 

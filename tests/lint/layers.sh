@@ -4,6 +4,18 @@ set -u
 cd "$(dirname "$0")/../.." || exit 1
 . tests/run/totals.sh
 bad=0
+build=${BUILD:-build/release}
+# A check that finds no input would pass. So a missing tool, source list or program is an error.
+require() { # what is missing otherwise, then a command
+	"${@:2}" >/dev/null && return
+	echo "deps: cannot check without $1"
+	bad=$((bad + 1))
+	false
+}
+for tool in nm objdump readelf perl; do
+	require "the program $tool" command -v $tool
+done
+require "a list of the sources" test -n "$(tests/run/source-files.sh '*.c')" || exit 1
 base="common/core/ common/ext/ common/model/"
 pure="common/model/ common/core/str.h common/core/utf8.h common/core/hash.h common/core/limits.h common/core/minmax.h common/core/invariant.h common/core/hash.h common/core/ipc/vip_contract.h"
 # The subjects of the HA rules. Each may include only those before it.
@@ -110,16 +122,14 @@ done < <(tests/run/source-files.sh 'worker/*.c' | grep -vE '^worker/(ha|postgres
 	grep -vE 'cf->g->(tree|dynamic) = |^worker/config/config\.c:.*cf->g->set\.')
 # common/core is libc only; worker/ha sees of common/core what the table says, also through model headers.
 check_libs() { # program allowed-regex
-	for b in build/release build/san; do
-		[ -x "$b/$1" ] || continue
-		while IFS= read -r lib; do
-			if ! [[ $lib =~ ^(libc|libm|libasan|libubsan|libgcc_s|ld-linux-(x86-64|aarch64)|linux-vdso|libpthread|librt|libdl)\.so ]] &&
-				! [[ $lib =~ $2 ]]; then
-				echo "$b/$1 links $lib"
-				bad=$((bad + 1))
-			fi
-		done < <(objdump -p "$b/$1" | awk '$1 == "NEEDED" {print $2}')
-	done
+	require "$build/$1" test -x "$build/$1" || return
+	while IFS= read -r lib; do
+		if ! [[ $lib =~ ^(libc|libm|libasan|libubsan|libgcc_s|ld-linux-(x86-64|aarch64)|linux-vdso|libpthread|librt|libdl)\.so ]] &&
+			! [[ $lib =~ $2 ]]; then
+			echo "$build/$1 links $lib"
+			bad=$((bad + 1))
+		fi
+	done < <(objdump -p "$build/$1" | awk '$1 == "NEEDED" {print $2}')
 }
 check_libs pgregent '^libcap\.so'
 check_libs pgregent-deadman '^$'
@@ -146,20 +156,17 @@ trusted_files() { # build directory
 		done
 	done | sort -u
 }
-for b in build/release build/san; do
-	[ -x $b/pgregent-deadman ] || continue
-	mapfile -t trusted < <(trusted_files $b)
-	lines=$(code_lines "${trusted[@]}")
-	if [ ${#trusted[@]} -lt 10 ] || [ "$lines" -ge $trusted_max ]; then
-		echo "$b/pgregent-deadman is built from ${#trusted[@]} files with $lines lines of code, less than $trusted_max are allowed"
-		bad=$((bad + 1))
-	fi
-done
+mapfile -t trusted < <(trusted_files "$build")
+lines=$(code_lines /dev/null "${trusted[@]}")
+if [ ${#trusted[@]} -lt 10 ] || [ "$lines" -ge $trusted_max ]; then
+	echo "$build/pgregent-deadman is built from ${#trusted[@]} files with $lines lines of code, less than $trusted_max are allowed"
+	bad=$((bad + 1))
+fi
 # What a process must never do, by what it asks of the C library.
 check_calls() { # regex of calls, then files that may not import them
 	local calls=$1
 	shift
-	[ -e "${1:-}" ] || return
+	require "${1:-the objects in $build}" test -e "${1:-}" || return
 	while read -r file call; do
 		echo "$file calls $call"
 		bad=$((bad + 1))
@@ -168,17 +175,15 @@ check_calls() { # regex of calls, then files that may not import them
 run='v?fork|f?exec(v|l)[a-z]*|posix_spawnp?|system|popen|clone|pthread_create'
 resolve='getaddrinfo|gethostby[a-z0-9_]*|res_n?(search|query)'
 users='get(pw|gr)[a-z_]*'
-for b in build/release build/san; do
-	check_calls "$resolve|pthread_create|fopen" $b/pgregent
-	check_calls "$run|$resolve|$users" $b/pgregent-deadman $b/pgregent-vip $b/pgregent-heartbeat
-	# With --basebackup, that program replaces its own process with pg_basebackup.
-	check_calls "posix_spawnp?|connect|$resolve" $b/pgregent-files
-	check_calls "$run|$resolve|connect" $b/pgregent-api
-	# The worker's program also serves --validate-config, --generate-config and --deliver, which end by themselves.
-	mapfile -t objects < <(find $b/worker $b/common -name '*.o' 2>/dev/null |
-		grep -vE '/worker/programs/|/core/child\.o$|/config/validate/(program|checks_net)\.o$|/worker/(oneshot/)?(generate(_mode)?|deliver)\.o$')
-	check_calls "$run|$resolve|child_(start|run)" "${objects[@]}"
-done
+check_calls "$resolve|pthread_create|fopen" "$build/pgregent"
+check_calls "$run|$resolve|$users" "$build/pgregent-deadman" "$build/pgregent-vip" "$build/pgregent-heartbeat"
+# With --basebackup, that program replaces its own process with pg_basebackup.
+check_calls "posix_spawnp?|connect|$resolve" "$build/pgregent-files"
+check_calls "$run|$resolve|connect" "$build/pgregent-api"
+# The worker's program also serves --validate-config, --generate-config and --deliver, which end by themselves.
+mapfile -t objects < <(find "$build/worker" "$build/common" -name '*.o' 2>/dev/null |
+	grep -vE '/worker/programs/|/core/child\.o$|/config/validate/(program|checks_net)\.o$|/worker/(oneshot/)?(generate(_mode)?|deliver)\.o$')
+check_calls "$run|$resolve|child_(start|run)" "${objects[@]}"
 # Outside of the supervisor, each of these jobs is done in one place.
 only_in() { # what to use instead, regex of calls, regex of the files that may have them
 	while IFS= read -r line; do
@@ -207,7 +212,7 @@ bad=$((bad + $?))
 tests/lint/ha_memory_owners.py
 bad=$((bad + $?))
 # Pages that are printed from the code are what it prints.
-for page in ${PAGES:-build/release/tests/docs/*_page}; do
+for page in ${PAGES:-$build/tests/docs/*_page}; do
 	name=${page##*/}
 	if ! "$page" | diff -q "docs/reference/${name%_page}.md" - >/dev/null; then
 		echo "docs/reference/${name%_page}.md is not what the code prints: make docs"
@@ -215,17 +220,21 @@ for page in ${PAGES:-build/release/tests/docs/*_page}; do
 	fi
 done
 # No rule stands in the table that nothing decides by.
-while read -r rule; do
+mapfile -t rules < <(sed -nE 's/^RULE\((\w+),.*/\1/p' common/model/rules_*.def)
+require "the rules of common/model" test ${#rules[@]} -gt 0
+for rule in "${rules[@]}"; do
 	grep -rqE --include='*.c' "\bRULE_$rule\b" worker/ha && continue
 	echo "no decision names the rule $rule of common/model"
 	bad=$((bad + 1))
-done < <(sed -nE 's/^RULE\((\w+),.*/\1/p' common/model/rules_*.def)
+done
 # make test checks each guarantee on real servers.
-while read -r guarantee; do
+mapfile -t guarantees < <(sed -nE 's/^\| \*\*([SV][0-9]+)\*\*.*/\1/p' docs/reference/rules.md)
+require "the guarantees of docs/reference/rules.md" test ${#guarantees[@]} -gt 0
+for guarantee in "${guarantees[@]}"; do
 	grep -qE "^[a-z].* $guarantee( |$)" tests/integration/quick.txt && continue
 	echo "no test of tests/integration/quick.txt checks the guarantee $guarantee"
 	bad=$((bad + 1))
-done < <(sed -nE 's/^\| \*\*([SV][0-9]+)\*\*.*/\1/p' docs/reference/rules.md)
+done
 # Names of rules in comments, in the directories that have no other ones any more.
 tests/lint/rule_names.py api common conf ctl supervisor tests worker
 bad=$((bad + $?))

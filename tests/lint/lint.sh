@@ -3,14 +3,23 @@
 set -u
 cd "$(dirname "$0")/../.." || exit 1
 . tests/run/totals.sh
-bad=0
+bad=0 skipped=0
 need() { # program, package
 	command -v "$1" >/dev/null && return
 	echo "lint: $1 is not installed (apt-get install $2)" >&2
 	bad=$((bad + 1))
 	false
 }
+skip() { # what, reason
+	echo "lint: skipped the $1: $2"
+	report "skip 1 $1: $2"
+	skipped=$((skipped + 1))
+}
 mapfile -t files < <(tests/run/source-files.sh '*.c' '*.h')
+if [ ${#files[@]} -eq 0 ]; then
+	echo "lint: tests/run/source-files.sh finds no source, so nothing can be checked" >&2
+	exit 1
+fi
 # Each release of the formatter breaks some lines differently: the one of Debian 12 decides.
 if need clang-format clang-format; then
 	if clang-format --version | grep -q 'version 14\.'; then
@@ -20,8 +29,7 @@ if need clang-format clang-format; then
 			bad=$((bad + 1))
 		done
 	else
-		echo "lint: the format is not checked: it needs clang-format 14, and here is $(clang-format --version)"
-		report "skip 1 format of C files: clang-format is not version 14"
+		skip "format of C files" "it needs clang-format 14, and here is $(clang-format --version)"
 	fi
 fi
 banned='\b(strcpy|strcat|sprintf|vsprintf|strtok|atoi|atol|alloca|system|popen|gets)[[:space:]]*\('
@@ -42,6 +50,12 @@ analyse() {
 		'-Djson_object_foreach_safe(o,n,k,v)=json_object_foreach(o,k,v)' \
 		'-Djson_object_foreach(o,k,v)=while (((k) = json_object_iter_key(o)) && ((v) = json_object_iter_value(k)))' "$@"
 }
+# After one of these errors cppcheck gives up the file, so a suppression would hide all its faults.
+gives_up='internalAstError|internalError|cppcheckError|syntaxError|preprocessorErrorDirective|unknownMacro'
+if grep -HnE "^($gives_up)|cppcheck-suppress.*($gives_up)" tests/lint/cppcheck-suppressions.txt "${files[@]}"; then
+	echo "lint: rewrite what cppcheck cannot parse, instead of suppressing the error"
+	bad=$((bad + 1))
+fi
 # Each release of cppcheck has other false alarms, so here too the one of Debian 12 decides.
 if need cppcheck cppcheck; then
 	if [ "$(cppcheck --version)" = "Cppcheck 2.10" ]; then
@@ -54,8 +68,7 @@ if need cppcheck cppcheck; then
 		fi
 		analyse -j "$(nproc)" --cppcheck-build-dir=build/cppcheck "${sources[@]}" || bad=$((bad + 1))
 	else
-		echo "lint: no static analysis: it needs Cppcheck 2.10, and here is $(cppcheck --version)"
-		report "skip 1 static analysis of C files: cppcheck is not version 2.10"
+		skip "static analysis of C files" "it needs Cppcheck 2.10, and here is $(cppcheck --version)"
 	fi
 fi
 if need shellcheck shellcheck; then
@@ -68,6 +81,10 @@ if /usr/bin/python3 -m flake8 --version >/dev/null 2>&1 || need flake8 python3-f
 	/usr/bin/python3 -m flake8 --max-line-length 150 --extend-ignore=F811,W503 "${python[@]}" || bad=$((bad + 1))
 fi
 tests/lint/links.py || bad=$((bad + 1))
-[ $bad -eq 0 ] && echo "lint: clean"
+if [ $bad -eq 0 ] && [ $skipped -eq 0 ]; then
+	echo "lint: clean"
+elif [ $bad -eq 0 ]; then
+	echo "lint: no findings, but $skipped of its checks did not run"
+fi
 report "$((bad == 0)) $bad"
 [ $bad -eq 0 ]
