@@ -14,7 +14,7 @@ git archive "$commit" | tar -x -C "$dir"
 # The variables of the make that calls this are for its own tree. Optimizing would take most of the time, and only a benchmark needs it.
 opt=(OPT=-O0)
 [ "${3:-}" != --optimize ] || opt=()
-if ! env -u MAKEFLAGS -u MFLAGS -u MAKEOVERRIDES make --no-print-directory -C "$dir" -j"$(nproc)" SAN=0 "${opt[@]}" all >"$dir.log" 2>&1; then
+if ! env -u MAKEFLAGS -u MFLAGS -u MAKEOVERRIDES make --no-print-directory -C "$dir" -j"$(nproc)" SAN=0 COVERAGE=0 "${opt[@]}" all >"$dir.log" 2>&1; then
 	tail -n 30 "$dir.log" >&2
 	exit 1
 fi
