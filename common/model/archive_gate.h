@@ -9,6 +9,19 @@
 #define LEADER_HISTORY_FILE    "leader-history.json"
 #define UNKNOWN_TIMELINES_FILE "unknown-timelines.json"
 
+/* Their fields, which programs of two releases exchange. Both files have the first. */
+#define GATE_FIELD_SYSTEM_ID "system_id"
+/* struct leader_history explains these. */
+#define GATE_FIELD_TIMELINE	  "timeline"
+#define GATE_FIELD_RESERVED	  "reserved"
+#define GATE_FIELD_ROLE		  "role"
+#define GATE_FIELD_ROWS		  "rows"
+#define GATE_FIELD_FALSE_FROM	  "false_from"
+#define GATE_FIELD_UNWRITTEN_FROM "unwritten_from"
+/* The range of unknown timeline IDs. */
+#define GATE_FIELD_FIRST "first"
+#define GATE_FIELD_LAST	 "last"
+
 /* These numbers are stored in LEADER_HISTORY_FILE. */
 enum archive_role {
 	ARCHIVE_NO_PRIMARY = 0,	   /* no member is known to run a primary with the leader key */

@@ -1,12 +1,21 @@
 /* What the configuration and the embedded etcd share about raft.managed. */
 #pragma once
 
-/* In raft.data_dir: {"partner_addrs": [HOST:PORT, ...], "voters": N, "learner": BOOL,
- * "nodes": {HOST:PORT: {"name": NAME, "witness": BOOL, "postgres": PORT}}}. With a second site also
- * "site": {"name", "slot", "standby_cluster"}, and "certificate_unused" is the reason why this node
- * does not serve the user's certificate. "quorum" is the default of synchronous_node_count in
- * quorum mode. "adopted" is true after init --adopt. pgregent-store writes it. */
-#define RAFT_PARTNERS_FILE "partners.json"
+/* In raft.data_dir. pgregent-store writes it, and each field becomes a key of the section raft. The
+ * file is stored, so never change these strings. */
+#define RAFT_PARTNERS_FILE	 "partners.json"
+#define PARTNERS_FIELD_ADDRESSES "partner_addrs" /* [HOST:PORT, ...] */
+#define PARTNERS_FIELD_VOTERS	 "voters"	 /* their number */
+#define PARTNERS_FIELD_LEARNER	 "learner"	 /* this node is no voting etcd member yet */
+#define PARTNERS_FIELD_ADOPTED	 "adopted"	 /* true after init --adopt */
+#define PARTNERS_FIELD_QUORUM	 "quorum" /* the default of synchronous_node_count in quorum mode */
+/* {HOST:PORT: {"name": NAME, "witness": BOOL, "postgres": PORT}} */
+#define PARTNERS_FIELD_NODES "nodes"
+/* Only with a second site: {"name", "slot", "standby_cluster"} */
+#define PARTNERS_FIELD_SITE "site"
+/* The reason why this node does not serve the user's certificate. */
+#define PARTNERS_FIELD_CERTIFICATE_UNUSED "certificate_unused"
+
 /* In raft.data_dir: the settings of pgregent set; see common/config/load/shared.h. */
 #define SHARED_FILE "shared.json"
 /* In raft.data_dir: this node's copy of worker/programs/etcd/managed/registry.h. */

@@ -175,10 +175,10 @@ static void on_layout(struct host *h, const struct host_reply *r, void *arg)
 	struct check_probe *probe = arg;
 	struct checks *ck = probe->checks;
 	json_auto_t *doc = backup_response(ck->server, r->data, r->data_len, r->text);
-	const char *obstacle = json_path_str(doc, "obstacle");
+	const char *obstacle = json_path_str(doc, LAYOUT_FIELD_OBSTACLE);
 	(void)h;
 	if (obstacle == NULL) {
-		skip(probe, json_path_str(doc, "error"));
+		skip(probe, json_path_str(doc, STEP_FIELD_ERROR));
 		return;
 	}
 	if (obstacle[0] != '\0')
@@ -194,7 +194,7 @@ static void begin_layout(struct check_probe *probe, int64_t deadline_ms)
 {
 	struct server *srv = probe->checks->server;
 	AUTO(host_cmd) cmd = HOST_CMD_INIT;
-	backup_command(srv, "layout", NULL, NULL, &cmd);
+	backup_command(srv, BACKUP_JOB_LAYOUT, NULL, NULL, &cmd);
 	host_job(&srv->host, "pgregent-layout", &cmd, "/", JOB_KEEP_STDOUT | JOB_DIES_WITH_US,
 		deadline_ms - clock_boot_ms(), 0, on_layout, probe);
 }

@@ -12,13 +12,13 @@
  * reports it. */
 static void detect_recorded_failure(struct explain *ex, const struct verification *v)
 {
-	const char *member = json_path_str(v->record.doc, "failed_on");
+	const char *member = json_path_str(v->record.doc, VERIFIED_FIELD_FAILED_ON);
 	char at[40], reason[LIMIT_NAME + 120];
 	if (member == NULL || (cluster_member_peek(ex->store->c, member) != NULL
 					      ? !str_eq(member, ex->server->pg.name)
 					      : !backup_is_primary(ex->server)))
 		return;
-	clock_iso8601(verification_recorded(v, "failed_ms") * 1000, at, sizeof(at));
+	clock_iso8601(verification_recorded(v, VERIFIED_FIELD_FAILED_MS) * 1000, at, sizeof(at));
 	snprintf(reason, sizeof(reason), "the log of %s has the cause, at %s", member, at);
 	condition_holds(&ex->conditions, CONDITION_BACKUP_VERIFY_FAILED, .reason = reason);
 }
@@ -29,7 +29,8 @@ void detect_verification(struct explain *ex)
 	if (!backup_configured(ex->server))
 		return;
 	/* A later success on any member ends what this member has found. */
-	bool is_newest = verification_recorded(v, "succeeded_ms") <= v->last.ended_wall_ms;
+	bool is_newest =
+		verification_recorded(v, VERIFIED_FIELD_SUCCEEDED_MS) <= v->last.ended_wall_ms;
 	if (is_newest && v->last.verdict == RUN_IMPOSSIBLE)
 		condition_holds(&ex->conditions, CONDITION_BACKUP_VERIFY_IMPOSSIBLE,
 			.reason = v->last.error);
@@ -37,7 +38,7 @@ void detect_verification(struct explain *ex)
 		condition_holds(
 			&ex->conditions, CONDITION_BACKUP_VERIFY_FAILED, .reason = v->last.error);
 	else if (v->last.verdict != RUN_GOOD ||
-		 verification_recorded(v, "failed_ms") > v->last.ended_wall_ms)
+		 verification_recorded(v, VERIFIED_FIELD_FAILED_MS) > v->last.ended_wall_ms)
 		detect_recorded_failure(ex, v);
 	if (backup_is_primary(ex->server) && verification_overdue_ms(v) != 0)
 		condition_holds(&ex->conditions, CONDITION_BACKUP_VERIFY_OVERDUE,

@@ -28,14 +28,15 @@
  * pg_hba.conf. */
 static const char next_start_sql[] =
 	"WITH f AS (SELECT * FROM pg_file_settings) SELECT json_build_object("
-	"'settings', (SELECT json_object_agg(name, COALESCE(CASE WHEN source <> 'command line' THEN"
+	"'" START_POSTGRES_SETTINGS "',"
+	" (SELECT json_object_agg(name, COALESCE(CASE WHEN source <> 'command line' THEN"
 	" (SELECT setting FROM f WHERE lower(f.name) = s.name ORDER BY seqno DESC LIMIT 1) END,"
 	" CASE WHEN source = 'configuration file' THEN boot_val ELSE setting END))"
 	" FROM pg_settings s WHERE name = ANY ('{config_file,hba_file,ident_file,block_size,ssl,"
 	"ssl_cert_file,ssl_key_file,ssl_ca_file,ssl_crl_file,ssl_passphrase_command,"
 	"shared_preload_libraries,dynamic_library_path}')),"
-	" 'files', (SELECT json_agg(DISTINCT sourcefile) FROM f),"
-	" 'libdir', (SELECT setting FROM pg_config WHERE name = 'PKGLIBDIR'))";
+	" '" START_POSTGRES_FILES "', (SELECT json_agg(DISTINCT sourcefile) FROM f),"
+	" '" START_POSTGRES_LIBDIR "', (SELECT setting FROM pg_config WHERE name = 'PKGLIBDIR'))";
 static const char hba_sql[] =
 	"SELECT COALESCE('pg_hba.conf has an error in line ' || min(line_number)"
 	" FILTER (WHERE type IS NULL), CASE WHEN count(*) = 0 THEN 'pg_hba.conf has no rule' END)"
@@ -48,7 +49,7 @@ static const char ident_sql[] = "SELECT 'pg_ident.conf has an error in line ' ||
 static void ask_state(struct start_check *sc)
 {
 	AUTO(buf) paths = BUF_INIT(LIMIT_IPC_FRAME - 512);
-	const json_t *files = json_object_get(sc->result, "files");
+	const json_t *files = json_object_get(sc->result, START_FIELD_FILES);
 	for (size_t i = 0; i < json_array_size(files); i++)
 		buf_add(&paths, json_string_value(json_array_get(files, i)),
 			json_string_length(json_array_get(files, i)) + 1);
@@ -63,7 +64,8 @@ static bool files_are_unchanged(const struct start_check *sc)
 		memcpy(&file, sc->co.data.data + at, sizeof(file));
 		state = check_start_hash(state, &file);
 	}
-	return sc->co.ok && str_to_u64(json_path_or_empty(sc->result, "state"), &before) &&
+	return sc->co.ok &&
+	       str_to_u64(json_path_or_empty(sc->result, START_FIELD_STATE), &before) &&
 	       state == before;
 }
 
@@ -87,10 +89,11 @@ static void begin_job(struct explain *ex)
 		*strrchr(libexec, '/') = '\0';
 	if (!pgctx_program(&ex->server->pg, "postgres", program, sizeof(program)))
 		program[0] = '\0';
-	json_auto_t *request = json_pack("{s:s,s:s,s:s,s:s,s:o?,s:{s:O*,s:O*,s:O*}}", "config",
-		ex->config->local.path, "libexec", libexec, "program", program, "data_dir",
-		ex->server->pg.data_dir, "postgres", json_read_repaired(PQgetvalue(co->res, 0, 0)),
-		"restapi", "certfile", json_object_get(rest, "certfile"), "keyfile",
+	json_auto_t *request = json_pack("{s:s,s:s,s:s,s:s,s:o?,s:{s:O*,s:O*,s:O*}}",
+		START_REQUEST_CONFIG, ex->config->local.path, START_REQUEST_LIBEXEC, libexec,
+		START_REQUEST_PROGRAM, program, START_REQUEST_DATA_DIR, ex->server->pg.data_dir,
+		START_REQUEST_POSTGRES, json_read_repaired(PQgetvalue(co->res, 0, 0)), "restapi",
+		"certfile", json_object_get(rest, "certfile"), "keyfile",
 		json_object_get(rest, "keyfile"), "keyfile_password",
 		json_object_get(rest, "keyfile_password"));
 	add_section(request, tree, "pooler", "program");
@@ -111,17 +114,19 @@ static void note_doubt(struct start_check *sc, const char *what, const char *why
 	char text[FIELD_TEXT_BYTES];
 	snprintf(text, sizeof(text), "%s%.300s", what, why);
 	utf8_repair(text, '?');
-	if (json_object_get(sc->next, "doubt") == NULL)
-		json_object_set_new(sc->next, "doubt", json_string(text));
+	if (json_object_get(sc->next, START_FIELD_DOUBT) == NULL)
+		json_object_set_new(sc->next, START_FIELD_DOUBT, json_string(text));
 }
 
 static void take_rules(struct start_check *sc)
 {
 	if (!sc->co.ok)
 		note_doubt(sc, "could not read pg_hba.conf or pg_ident.conf: ", sc->co.note);
-	else if (!PQgetisnull(sc->co.res, 0, 0) && json_object_get(sc->next, "fault") == NULL)
+	else if (!PQgetisnull(sc->co.res, 0, 0) &&
+		 json_object_get(sc->next, START_FIELD_FAULT) == NULL)
 		json_object_update_new(sc->next,
-			json_pack("{s:s,s:s}", "fault", PQgetvalue(sc->co.res, 0, 0), "action",
+			json_pack("{s:s,s:s}", START_FIELD_FAULT, PQgetvalue(sc->co.res, 0, 0),
+				START_FIELD_ACTION,
 				"Correct postgresql.pg_hba or postgresql.pg_ident with pgregentctl "
 				"edit-config, or else that file."));
 }
@@ -157,7 +162,7 @@ static void run_step(struct co *co)
 		(struct explain *)(void *)((char *)co - offsetof(struct explain, start_check.co));
 	struct start_check *sc = &ex->start_check;
 	CO_BEGIN(co);
-	if (json_object_get(sc->result, "files") != NULL) {
+	if (json_object_get(sc->result, START_FIELD_FILES) != NULL) {
 		ask_state(sc);
 		CO_WAIT(co);
 		sc->outdated = !files_are_unchanged(sc);
@@ -211,8 +216,9 @@ static void on_run(struct co *co, void *arg)
 	sc->next = NULL;
 	sc->outdated = false;
 	sc->ended_ms = clock_boot_ms();
-	bool passed = json_object_get(sc->result, "fault") == NULL &&
-		      json_object_get(sc->result, "doubt") == NULL && sc->file_error[0] == '\0';
+	bool passed = json_object_get(sc->result, START_FIELD_FAULT) == NULL &&
+		      json_object_get(sc->result, START_FIELD_DOUBT) == NULL &&
+		      sc->file_error[0] == '\0';
 	sc->retry_ms = passed ? 0 : 2 * sc->retry_ms + ex->g->set.loop_wait_ms;
 	sc->retry_ms = sc->retry_ms < RETRY_MAX_MS ? sc->retry_ms : RETRY_MAX_MS;
 	if (passed != sc->passed)
@@ -245,7 +251,7 @@ void start_check_follow(struct explain *ex)
 		sc->file_error[0] = '\0';
 	bool retries = !sc->passed && now_ms - sc->ended_ms >= sc->retry_ms;
 	/* Without the list of files there would be a whole run each time. */
-	bool watches = json_object_get(sc->result, "files") != NULL;
+	bool watches = json_object_get(sc->result, START_FIELD_FILES) != NULL;
 	if (retries || (watches && now_ms - sc->began_ms >= STAT_CYCLES * loop_ms - loop_ms / 2))
 		begin(ex, retries);
 }
@@ -259,11 +265,12 @@ void start_check_refresh(struct explain *ex)
 json_t *start_check_describe(const struct explain *ex)
 {
 	const struct start_check *sc = &ex->start_check;
-	const char *fault = sc->file_error[0] != '\0' ? "the agent's configuration file is invalid"
-						      : json_path_str(sc->result, "fault");
+	const char *fault = sc->file_error[0] != '\0'
+				    ? "the agent's configuration file is invalid"
+				    : json_path_str(sc->result, START_FIELD_FAULT);
 	const char *doubt = sc->result == NULL ? "the first check has not finished"
 			    : sc->outdated     ? "its files have changed, and are being checked"
-					       : json_path_str(sc->result, "doubt");
+					       : json_path_str(sc->result, START_FIELD_DOUBT);
 	return json_pack("{s:s,s:s?}", "result",
 		fault != NULL	? "failed"
 		: doubt != NULL ? "unknown"
@@ -275,12 +282,13 @@ json_t *start_check_describe(const struct explain *ex)
 void detect_start_fault(struct explain *ex)
 {
 	const struct start_check *sc = &ex->start_check;
-	if (json_path_str(sc->result, "fault") != NULL && ex->server->probe.facts.valid &&
+	if (json_path_str(sc->result, START_FIELD_FAULT) != NULL && ex->server->probe.facts.valid &&
 		!conditions_have_flag(&ex->conditions, BLOCKS_START))
 		condition_holds(&ex->conditions, CONDITION_WOULD_NOT_START,
-			.reason = json_path_str(sc->result, "fault"),
-			.action = json_path_str(sc->result, "action"));
-	if (json_path_str(sc->result, "replaced") != NULL && ex->server->probe.facts.valid)
+			.reason = json_path_str(sc->result, START_FIELD_FAULT),
+			.action = json_path_str(sc->result, START_FIELD_ACTION));
+	if (json_path_str(sc->result, START_FIELD_REPLACED) != NULL &&
+		ex->server->probe.facts.valid)
 		condition_holds(&ex->conditions, CONDITION_LIBRARY_REPLACED,
-			.setting = json_path_str(sc->result, "replaced"));
+			.setting = json_path_str(sc->result, START_FIELD_REPLACED));
 }

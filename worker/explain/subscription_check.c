@@ -116,7 +116,8 @@ static void run_job(struct subscriptions *subs, json_t *request_taken)
 	char libexec[LIMIT_PATH] = "";
 	if (syncfs_program(libexec, sizeof(libexec)))
 		*strrchr(libexec, '/') = '\0';
-	json_object_set(request, "conninfo", json_object_get(subs->details, "conninfo"));
+	json_object_set(
+		request, SUBSCRIPTION_REQUEST_CONNINFO, json_object_get(subs->details, "conninfo"));
 	AUTO_FREE char *text = json_compact(request);
 	host_cmd_argf(&cmd, "%s/pgregent-worker", libexec);
 	host_cmd_arg(&cmd, CHECK_SUBSCRIPTION_OPTION);
@@ -152,8 +153,9 @@ static bool ask_log(struct explain *ex, struct subscription *s, const json_t *ro
 	json_t *path = file == NULL ? json_sprintf("/proc/%d/fd/2", (int)ex->server->host.pg.pid)
 		       : file[0] == '/' ? json_string(file)
 					: json_sprintf("%s/%s", ex->server->pg.data_dir, file);
-	run_job(subs, json_pack("{s:O,s:b,s:o}", "name", json_object_get(row, "name"), "copies",
-			      s->copy.failing_since_ms != 0, "log_file", path));
+	run_job(subs, json_pack("{s:O,s:b,s:o}", SUBSCRIPTION_REQUEST_NAME,
+			      json_object_get(row, "name"), SUBSCRIPTION_REQUEST_COPIES,
+			      s->copy.failing_since_ms != 0, SUBSCRIPTION_REQUEST_LOG_FILE, path));
 	return true;
 }
 
@@ -165,8 +167,9 @@ static bool ask_publisher(struct subscriptions *subs)
 		!json_is_true(json_object_get(details, "has_workers")) ||
 		json_path_str(details, "conninfo") == NULL)
 		return false;
-	run_job(subs, json_pack("{s:O,s:O}", "slot", json_object_get(details, "slot"),
-			      "needs_password", json_object_get(details, "needs_password")));
+	run_job(subs, json_pack("{s:O,s:O}", SUBSCRIPTION_REQUEST_SLOT,
+			      json_object_get(details, "slot"), SUBSCRIPTION_REQUEST_NEEDS_PASSWORD,
+			      json_object_get(details, "needs_password")));
 	return true;
 }
 
@@ -174,8 +177,9 @@ static bool ask_publisher(struct subscriptions *subs)
 static void take_log(struct subscription *s, const struct co *co)
 {
 	json_auto_t *result = co->ok ? json_read_str(buf_str(&co->data)) : NULL;
-	if (s != NULL && json_path_str(result, "error") != NULL)
-		utf8_copy(s->logged_error, sizeof(s->logged_error), json_path_str(result, "error"));
+	if (s != NULL && json_path_str(result, SUBSCRIPTION_FIELD_ERROR) != NULL)
+		utf8_copy(s->logged_error, sizeof(s->logged_error),
+			json_path_str(result, SUBSCRIPTION_FIELD_ERROR));
 }
 
 static void take_publisher(struct subscription *s, const struct co *co)
@@ -183,10 +187,11 @@ static void take_publisher(struct subscription *s, const struct co *co)
 	json_auto_t *result = co->ok ? json_read_str(buf_str(&co->data)) : NULL;
 	if (s == NULL)
 		return;
-	s->lag_bytes = json_path_int(result, "lag_bytes");
-	s->lag_ms = json_object_get(result, "lag_bytes") != NULL ? clock_boot_ms() : 0;
+	s->lag_bytes = json_path_int(result, SUBSCRIPTION_FIELD_LAG_BYTES);
+	s->lag_ms =
+		json_object_get(result, SUBSCRIPTION_FIELD_LAG_BYTES) != NULL ? clock_boot_ms() : 0;
 	utf8_copy(s->publisher_error, sizeof(s->publisher_error),
-		json_path_or_empty(result, "error"));
+		json_path_or_empty(result, SUBSCRIPTION_FIELD_ERROR));
 }
 
 /* Each sample replaces the list, so the subscription is looked up again after each wait. */

@@ -41,7 +41,7 @@ struct check {
 /* Keeps the first of its kind. action NULL: it is only a doubt. */
 PRINTF(3, 4) static void found(struct check *c, const char *action, const char *fmt, ...)
 {
-	const char *kind = action != NULL ? "fault" : "doubt";
+	const char *kind = action != NULL ? START_FIELD_FAULT : START_FIELD_DOUBT;
 	char text[400];
 	va_list ap;
 	if (json_object_get(c->result, kind) != NULL)
@@ -52,7 +52,7 @@ PRINTF(3, 4) static void found(struct check *c, const char *action, const char *
 	utf8_repair(text, '?');
 	json_object_set_new(c->result, kind, json_string(text));
 	if (action != NULL)
-		json_object_set_new(c->result, "action", json_string(action));
+		json_object_set_new(c->result, START_FIELD_ACTION, json_string(action));
 }
 
 /* The mode of the result is 0 if there is no such file. */
@@ -77,7 +77,8 @@ static struct files_stat watch(struct check *c, const char *path)
 
 static const char *setting(const struct check *c, const char *name)
 {
-	return json_path_or_empty(json_path(c->request, "postgres.settings"), name);
+	return json_path_or_empty(
+		json_path(c->request, START_REQUEST_POSTGRES "." START_POSTGRES_SETTINGS), name);
 }
 
 /* A file of /proc has no size. */
@@ -94,7 +95,7 @@ static void read_start(const char *path, char *out, size_t size)
 /* The worker parses the configuration itself, because only it has the agent's environment. */
 static void watch_configuration(struct check *c)
 {
-	const char *path = json_path_text(c->request, "config");
+	const char *path = json_path_text(c->request, START_REQUEST_CONFIG);
 	char file[LIMIT_PATH];
 	DIR *dir = path != NULL && S_ISDIR(watch(c, path).mode) ? opendir(path) : NULL;
 	for (const struct dirent *e; dir != NULL && (e = readdir(dir)) != NULL;) {
@@ -143,7 +144,7 @@ static void check_programs(struct check *c)
 	for (unsigned i = 0; i < ARRAY_LEN(ours); i++) {
 		if ((ours[i][1] == NULL || json_object_get(c->request, ours[i][1]) != NULL) &&
 			str_format(name, sizeof(name), "%s/pgregent-%s",
-				json_path_or_empty(c->request, "libexec"), ours[i][0]))
+				json_path_or_empty(c->request, START_REQUEST_LIBEXEC), ours[i][0]))
 			need_program(c, name, path);
 	}
 	if (json_object_get(c->request, "raft") != NULL)
@@ -241,13 +242,14 @@ static void check_settings(struct check *c)
 	struct err err = ERR_INIT;
 	struct sysinfo memory;
 	AUTO(buf) output = BUF_INIT(OUTPUT_BYTES);
-	const json_t *files = json_path(c->request, "postgres.files");
+	const json_t *files =
+		json_path(c->request, START_REQUEST_POSTGRES "." START_POSTGRES_FILES);
 	for (size_t i = 0; i < json_array_size(files); i++) {
 		if (json_is_string(json_array_get(files, i)))
 			watch(c, json_string_value(json_array_get(files, i)));
 	}
 	watch(c, "postgresql.auto.conf");
-	if (!need_program(c, json_path_or_empty(c->request, "program"), program))
+	if (!need_program(c, json_path_or_empty(c->request, START_REQUEST_PROGRAM), program))
 		return;
 	snprintf(config, sizeof(config), "--config-file=%s", setting(c, "config_file"));
 	const char *argv[] = { program, "-C", "shared_buffers", "-D", ".", config, NULL };
@@ -275,7 +277,9 @@ static bool library_is_in(struct check *c, const char *dir, const char *name)
 			suffixed ? ".so" : "");
 		bool macro = str_starts(buf_str(&given), "$libdir");
 		snprintf(path, sizeof(path), "%s%s",
-			macro ? json_path_or_empty(c->request, "postgres.libdir") : "",
+			macro ? json_path_or_empty(c->request,
+					START_REQUEST_POSTGRES "." START_POSTGRES_LIBDIR)
+			      : "",
 			buf_str(&given) + (macro ? strlen("$libdir") : 0));
 		if (stat(path, &st) == 0 && S_ISREG(st.st_mode))
 			return watch(c, path).size > 0 && access(path, R_OK) == 0;
@@ -357,7 +361,7 @@ int oneshot_check_start(void)
 	check_rest_key(&c);
 	check_programs(&c);
 	/* The relative paths of PostgreSQL begin there. */
-	if (chdir(json_path_or_empty(request, "data_dir")) < 0)
+	if (chdir(json_path_or_empty(request, START_REQUEST_DATA_DIR)) < 0)
 		found(&c, RESTORE, "could not open the data directory: %s", strerror(errno));
 	check_settings(&c);
 	check_libraries(&c);
@@ -367,8 +371,8 @@ int oneshot_check_start(void)
 	check_unit(&c);
 	watch(&c, LIBRARY_CACHE);
 	watch(&c, "postmaster.opts"); /* Each start of PostgreSQL rewrites it. */
-	json_object_set_new(result, "replaced", replaced_library_find());
-	json_object_set(result, "files", files);
-	json_object_set_new(result, "state", json_sprintf("%" PRIu64, c.state));
+	json_object_set_new(result, START_FIELD_REPLACED, replaced_library_find());
+	json_object_set(result, START_FIELD_FILES, files);
+	json_object_set_new(result, START_FIELD_STATE, json_sprintf("%" PRIu64, c.state));
 	return json_dumpf(result, stdout, JSON_COMPACT) < 0 || fflush(stdout) != 0;
 }

@@ -36,10 +36,12 @@ static const char slot_sql[] =
 /* libpq quotes a part of a connection string that it cannot parse, which may be the password. */
 static json_t *error_result(const json_t *request, const char *error)
 {
-	PQconninfoOption *words = PQconninfoParse(json_path_or_empty(request, "conninfo"), NULL);
+	PQconninfoOption *words =
+		PQconninfoParse(json_path_or_empty(request, SUBSCRIPTION_REQUEST_CONNINFO), NULL);
 	AUTO(buf) text = BUF_INIT(4 * ERROR_BYTES);
 	if (words == NULL)
-		return json_pack("{s:s}", "error", "its connection string is not valid");
+		return json_pack(
+			"{s:s}", SUBSCRIPTION_FIELD_ERROR, "its connection string is not valid");
 	while (*error != '\0' && *error != '\n' && text.len < ERROR_BYTES) {
 		size_t secret = 0;
 		for (const PQconninfoOption *w = words; w->keyword != NULL; w++) {
@@ -54,12 +56,12 @@ static json_t *error_result(const json_t *request, const char *error)
 	PQconninfoFree(words);
 	if (text.len > 0)
 		utf8_repair(text.data, '?');
-	return json_pack("{s:s}", "error", buf_str(&text));
+	return json_pack("{s:s}", SUBSCRIPTION_FIELD_ERROR, buf_str(&text));
 }
 
 static json_t *read_slot(const json_t *request, PGconn *conn)
 {
-	const char *slot = json_path_or_empty(request, "slot");
+	const char *slot = json_path_or_empty(request, SUBSCRIPTION_REQUEST_SLOT);
 	char error[ERROR_BYTES] = "";
 	/* With the path of the database's owner, the query would call that owner's functions. */
 	PGresult *res = sql_run(conn, "SET search_path = pg_catalog", SQL_MS);
@@ -78,7 +80,7 @@ static json_t *read_slot(const json_t *request, PGconn *conn)
 			"the publisher has invalidated the replication slot %s", slot);
 	json_t *result = error[0] != '\0'
 				 ? error_result(request, error)
-				 : json_pack("{s:I}", "lag_bytes",
+				 : json_pack("{s:I}", SUBSCRIPTION_FIELD_LAG_BYTES,
 					   (json_int_t)strtoll(PQgetvalue(res, 0, 0), NULL, 10));
 	PQclear(res);
 	return result;
@@ -92,11 +94,11 @@ static json_t *ask_publisher(const json_t *request)
 	const struct sql_word words[] = { { "connect_timeout", CONNECT_S },
 		{ "application_name", "pgregent" }, { "replication", "false" }, { NULL, NULL } };
 	char error[ERROR_BYTES] = "";
-	PGconn *conn = sql_open(json_path_or_empty(request, "conninfo"), words);
+	PGconn *conn = sql_open(json_path_or_empty(request, SUBSCRIPTION_REQUEST_CONNINFO), words);
 	if (PQstatus(conn) != CONNECTION_OK)
 		snprintf(error, sizeof(error), "could not connect to the publisher: %s",
 			sql_error(conn));
-	else if (json_is_true(json_object_get(request, "needs_password")) &&
+	else if (json_is_true(json_object_get(request, SUBSCRIPTION_REQUEST_NEEDS_PASSWORD)) &&
 		 !PQconnectionUsedPassword(conn))
 		snprintf(error, sizeof(error),
 			"its owner is no superuser, and the publisher asks for no password");
@@ -127,7 +129,7 @@ static int open_log(const char *path)
 static json_t *search_log(const json_t *request)
 {
 	AUTO(buf) log = BUF_INIT(2 * TAIL_BYTES);
-	AUTO_FD fd = open_log(json_path_or_empty(request, "log_file"));
+	AUTO_FD fd = open_log(json_path_or_empty(request, SUBSCRIPTION_REQUEST_LOG_FILE));
 	char chunk[64 * 1024], error[ERROR_BYTES];
 	ssize_t n;
 	for (struct wait w = wait_begin(JOURNAL_MS, 0); fd >= 0 && wait_more(&w) &&
@@ -140,8 +142,11 @@ static json_t *search_log(const json_t *request)
 			buf_consume(&log, log.len - TAIL_BYTES);
 		buf_add(&log, chunk, (size_t)n);
 	}
-	bool found = subscription_log_error(buf_str(&log), json_path_or_empty(request, "name"),
-		json_is_true(json_object_get(request, "copies")) ? WORKER_COPIES : WORKER_APPLIES,
+	bool found = subscription_log_error(buf_str(&log),
+		json_path_or_empty(request, SUBSCRIPTION_REQUEST_NAME),
+		json_is_true(json_object_get(request, SUBSCRIPTION_REQUEST_COPIES))
+			? WORKER_COPIES
+			: WORKER_APPLIES,
 		error, sizeof(error));
 	return found ? error_result(request, error) : json_object();
 }
@@ -151,7 +156,8 @@ int oneshot_check_subscription(void)
 	json_auto_t *request = json_read_str(getenv(CHECK_SUBSCRIPTION_REQUEST));
 	if (request == NULL || unsetenv(CHECK_SUBSCRIPTION_REQUEST) < 0)
 		return 2;
-	json_auto_t *result = json_object_get(request, "log_file") != NULL ? search_log(request)
-									   : ask_publisher(request);
+	json_auto_t *result = json_object_get(request, SUBSCRIPTION_REQUEST_LOG_FILE) != NULL
+				      ? search_log(request)
+				      : ask_publisher(request);
 	return json_dumpf(result, stdout, JSON_COMPACT) < 0 || fflush(stdout) != 0;
 }

@@ -60,7 +60,8 @@ static void on_answered(struct host *h, const struct host_reply *r, void *arg)
 		return;
 	}
 	json_t *doc = backup_response(p->rq->server, r->data, r->data_len, r->text);
-	if (p->on_success != NULL && str_eq(json_path_str(doc, "outcome"), "ok"))
+	if (p->on_success != NULL &&
+		str_eq(json_path_str(doc, STEP_FIELD_OUTCOME), STEP_OUTCOME_OK))
 		p->on_success(p->rq->server);
 	answer(p->rq, p->id, doc);
 }
@@ -77,10 +78,10 @@ static void ask(struct requests *rq, uint64_t id, const char *step, const struct
 	if (p == NULL)
 		return;
 	rq->backup_questions++;
-	if (!json_is_true(json_object_get(options, "check")))
-		p->on_success = str_eq(step, "new-repository")	    ? backup_repository_replaced
-				: str_eq(step, "set-foreign-aside") ? backup_read_now
-								    : NULL;
+	if (!json_is_true(json_object_get(options, REPAIR_OPTION_CHECK)))
+		p->on_success = str_eq(step, BACKUP_JOB_NEW_REPOSITORY) ? backup_repository_replaced
+				: str_eq(step, BACKUP_JOB_SET_ASIDE)	? backup_read_now
+									: NULL;
 	backup_job(rq->server, step, r, options, on_answered, p);
 }
 
@@ -128,8 +129,8 @@ static void back_up_now(struct requests *rq, uint64_t id, const json_t *body)
 static void repair_repository(
 	struct requests *rq, uint64_t id, const char *step, const json_t *body)
 {
-	json_auto_t *options =
-		json_pack("{s:b}", "check", json_truthy(json_object_get(body, "check")));
+	json_auto_t *options = json_pack(
+		"{s:b}", REPAIR_OPTION_CHECK, json_truthy(json_object_get(body, "check")));
 	if (!has_section(rq, id))
 		return;
 	if (!backup_is_primary(rq->server))
@@ -145,7 +146,7 @@ void requests_backup(struct requests *rq, uint64_t id, const json_t *body)
 	if (str_eq(action, "new-repository"))
 		repair_repository(rq, id, action, body);
 	else if (str_eq(action, "set-aside"))
-		repair_repository(rq, id, "set-foreign-aside", body);
+		repair_repository(rq, id, BACKUP_JOB_SET_ASIDE, body);
 	else if (!str_eq(action, "now") && !str_eq(action, "list") && !str_eq(action, "verify") &&
 		 !str_eq(action, "show"))
 		refuse(rq, id, 400,
@@ -161,7 +162,7 @@ void requests_backup(struct requests *rq, uint64_t id, const json_t *body)
 	else if (str_eq(action, "now"))
 		back_up_now(rq, id, body);
 	else if (str_eq(action, "list"))
-		ask(rq, id, "list", NULL, NULL);
+		ask(rq, id, BACKUP_JOB_LIST, NULL, NULL);
 	else if (str_eq(action, "verify"))
 		answer(rq, id, run_json(verification_start(rq->server)));
 	else
@@ -400,7 +401,7 @@ void requests_restore(struct requests *rq, uint64_t id, const json_t *body)
 	else if (!has_section(rq, id))
 		return;
 	else if (str_eq(action, "flush"))
-		ask(rq, id, "flush", NULL, NULL);
+		ask(rq, id, BACKUP_JOB_FLUSH, NULL, NULL);
 	else if (str_eq(action, "copy"))
 		requests_copy(rq, id, body);
 	else if (str_eq(action, "check"))

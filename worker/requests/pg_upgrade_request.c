@@ -195,9 +195,10 @@ static void on_checked(struct host *h, const struct host_reply *r, void *arg)
 	json_auto_t *doc = pgu_response(r->data, r->data_len, r->text);
 	(void)h;
 	p->rq->pg_upgrade_checks = false;
-	progress_expect_upgrade(p->rq->server, json_path_int(doc, "pause_ms"));
+	progress_expect_upgrade(p->rq->server, json_path_int(doc, PGU_FIELD_PAUSE_MS));
 	if (step_outcome_of(doc) != STEP_OK)
-		event(p->rq->g, EVENT_PG_UPGRADE_REFUSED, .reason = json_path_str(doc, "error"));
+		event(p->rq->g, EVENT_PG_UPGRADE_REFUSED,
+			.reason = json_path_str(doc, STEP_FIELD_ERROR));
 	requests_answer_json(p->rq, p->id, doc);
 }
 
@@ -209,7 +210,7 @@ static void check(struct requests *rq, uint64_t id, const json_t *body)
 		return;
 	AUTO(host_cmd) cmd = HOST_CMD_INIT;
 	json_auto_t *options = pgu_check_options(rq->server, &u, body);
-	pgu_command(rq->server, "check", &u, options, &cmd);
+	pgu_command(rq->server, PGU_JOB_CHECK, &u, options, &cmd);
 	rq->pg_upgrade_checks = true;
 	host_job(&rq->server->host, "pg-upgrade check", &cmd, "/",
 		JOB_KEEP_STDOUT | JOB_DIES_WITH_US, CHECK_MS, GRACE_MS, on_checked, p);
@@ -235,7 +236,7 @@ static void try_commit(struct requests *rq, uint64_t id, const struct pg_upgrade
 	struct pending *p = pending_new(rq, id, u);
 	if (p == NULL)
 		return;
-	pgu_command(rq->server, "commit", u, NULL, &cmd);
+	pgu_command(rq->server, PGU_JOB_COMMIT, u, NULL, &cmd);
 	host_job(&rq->server->host, "pg-upgrade commit", &cmd, "/",
 		JOB_KEEP_STDOUT | JOB_DIES_WITH_US, COMMIT_MS, GRACE_MS, on_committed, p);
 }

@@ -8,6 +8,7 @@
 #include "common/core/runfile.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
+#include "common/model/site_files.h"
 #include "common/status/site_json.h"
 
 #define READ_MS	      1000
@@ -34,20 +35,22 @@ static json_t *own_report(const struct server *srv, int64_t now_ms)
 	int64_t timeline = f->valid ? f->timeline : control->valid ? control->checkpoint_tli : 0;
 	uint64_t lsn = f->valid ? pg_sql_position(f) : control->valid ? control->checkpoint_lsn : 0;
 	/* The copy of the configuration in the data directory may be the other site's. */
-	return json_pack("{s:o*,s:b,s:s,s:b,s:b,s:b,s:s,s:i,s:I,s:I}", "order",
-		set->from_dcs ? site_order_encode(site_order_of(set)) : NULL, "current",
-		set->from_dcs && !store_failing(srv->store, now_ms), "role",
-		site_role_word(own_role(srv)), "streaming", f->valid && f->receiver_streaming,
-		"stopped", set->stopped_cluster, "paused", set->pause, "system_id", srv->system_id,
-		"major", (int)srv->files.major, "timeline", (json_int_t)timeline, "lsn",
-		(json_int_t)lsn);
+	return json_pack("{s:o*,s:b,s:s,s:b,s:b,s:b,s:s,s:i,s:I,s:I}", REPORT_FIELD_ORDER,
+		set->from_dcs ? site_order_encode(site_order_of(set)) : NULL, REPORT_FIELD_CURRENT,
+		set->from_dcs && !store_failing(srv->store, now_ms), REPORT_FIELD_ROLE,
+		site_role_word(own_role(srv)), REPORT_FIELD_STREAMING,
+		f->valid && f->receiver_streaming, REPORT_FIELD_STOPPED, set->stopped_cluster,
+		REPORT_FIELD_PAUSED, set->pause, REPORT_FIELD_SYSTEM_ID, srv->system_id,
+		REPORT_FIELD_MAJOR, (int)srv->files.major, REPORT_FIELD_TIMELINE,
+		(json_int_t)timeline, REPORT_FIELD_LSN, (json_int_t)lsn);
 }
 
 static void write_own(struct server *srv, int64_t now_ms)
 {
 	struct err err = ERR_INIT;
-	json_auto_t *doc = json_pack("{s:I,s:I,s:o}", "written_ms", (json_int_t)now_ms, "asked_ms",
-		(json_int_t)srv->site.asked_ms, "report", own_report(srv, now_ms));
+	json_auto_t *doc = json_pack("{s:I,s:I,s:o}", OWN_SITE_FIELD_WRITTEN_MS, (json_int_t)now_ms,
+		OWN_SITE_FIELD_ASKED_MS, (json_int_t)srv->site.asked_ms, OWN_SITE_FIELD_REPORT,
+		own_report(srv, now_ms));
 	AUTO_FREE char *text = doc != NULL ? json_compact(doc) : NULL;
 	bool failed = text == NULL || runfile_write(srv->g->welcome.runtime_dir, OWN_SITE_FILE,
 					      text, strlen(text), &err) != ERR_OK;
@@ -60,14 +63,15 @@ static void write_own(struct server *srv, int64_t now_ms)
 
 static void take_report(const json_t *report, struct other_site *o)
 {
-	o->role = site_role_of(json_path_str(report, "role"));
-	o->streaming = json_is_true(json_object_get(report, "streaming"));
-	o->stopped = json_is_true(json_object_get(report, "stopped"));
-	o->paused = json_is_true(json_object_get(report, "paused"));
-	str_copy_or_empty(o->system_id, sizeof(o->system_id), json_path_str(report, "system_id"));
-	o->major = (int32_t)json_path_int(report, "major");
-	o->timeline = json_path_int(report, "timeline");
-	o->lsn = (uint64_t)json_path_int(report, "lsn");
+	o->role = site_role_of(json_path_str(report, REPORT_FIELD_ROLE));
+	o->streaming = json_is_true(json_object_get(report, REPORT_FIELD_STREAMING));
+	o->stopped = json_is_true(json_object_get(report, REPORT_FIELD_STOPPED));
+	o->paused = json_is_true(json_object_get(report, REPORT_FIELD_PAUSED));
+	str_copy_or_empty(
+		o->system_id, sizeof(o->system_id), json_path_str(report, REPORT_FIELD_SYSTEM_ID));
+	o->major = (int32_t)json_path_int(report, REPORT_FIELD_MAJOR);
+	o->timeline = json_path_int(report, REPORT_FIELD_TIMELINE);
+	o->lsn = (uint64_t)json_path_int(report, REPORT_FIELD_LSN);
 }
 
 static bool is_within(const json_t *doc, const char *key, int64_t now_ms, int64_t age_ms)
@@ -87,16 +91,17 @@ static void read_other(const struct server *srv, struct other_site *o, int64_t n
 	json_auto_t *doc = json_read_str(buf_str(&text));
 	if (!json_is_object(doc))
 		return;
-	o->responds = is_within(doc, "heard_ms", now_ms, SITE_SILENT_MS);
-	o->old_release = !o->responds && is_within(doc, "old_release_ms", now_ms, SITE_SILENT_MS);
-	o->all_report = json_is_true(json_object_get(doc, "all_report"));
-	o->refuses = is_within(doc, "refused_ms", now_ms, REFUSAL_MS);
-	o->is_refused = !o->responds && is_within(doc, "stranger_ms", now_ms, REFUSAL_MS);
-	o->contact_s = json_path_int(doc, "contact");
-	o->answered_ms = json_path_int(doc, "answered_ms");
-	o->order = site_order_decode(json_object_get(doc, "other"));
-	o->own_highest = site_order_decode(json_object_get(doc, "own"));
-	take_report(json_object_get(doc, "best"), o);
+	o->responds = is_within(doc, HEARD_FIELD_HEARD_MS, now_ms, SITE_SILENT_MS);
+	o->old_release =
+		!o->responds && is_within(doc, HEARD_FIELD_OLD_RELEASE_MS, now_ms, SITE_SILENT_MS);
+	o->all_report = json_is_true(json_object_get(doc, HEARD_FIELD_ALL_REPORT));
+	o->refuses = is_within(doc, HEARD_FIELD_REFUSED_MS, now_ms, REFUSAL_MS);
+	o->is_refused = !o->responds && is_within(doc, HEARD_FIELD_STRANGER_MS, now_ms, REFUSAL_MS);
+	o->contact_s = json_path_int(doc, HEARD_FIELD_CONTACT);
+	o->answered_ms = json_path_int(doc, HEARD_FIELD_ANSWERED_MS);
+	o->order = site_order_decode(json_object_get(doc, HEARD_FIELD_OTHER));
+	o->own_highest = site_order_decode(json_object_get(doc, HEARD_FIELD_OWN));
+	take_report(json_object_get(doc, HEARD_FIELD_BEST), o);
 }
 
 static void on_timer(struct loop *l, void *arg)

@@ -23,19 +23,22 @@ json_t *step_connection(
 json_t *step_response(const char *program, const char *output, size_t len, const char *errors)
 {
 	json_t *doc = len > 0 ? json_read(output, len, NULL) : NULL;
-	if (json_path_str(doc, "outcome") != NULL && json_path_str(doc, "error") != NULL)
+	if (json_path_str(doc, STEP_FIELD_OUTCOME) != NULL &&
+		json_path_str(doc, STEP_FIELD_ERROR) != NULL)
 		return doc;
 	json_decref(doc);
 	char text[OP_TEXT_BYTES - 40];
 	str_copy_end(text, sizeof(text), errors != NULL ? errors : "");
 	for (char *c = text; *c != '\0'; c++)
 		*c = *c >= ' ' && *c <= '~' ? *c : ' ';
-	return json_pack(
-		"{s:s,s:s++}", "outcome", "try_again", "error", program, " gave no result: ", text);
+	return json_pack("{s:s,s:s++}", STEP_FIELD_OUTCOME, STEP_OUTCOME_TRY_AGAIN,
+		STEP_FIELD_ERROR, program, " gave no result: ", text);
 }
 
 enum step_outcome step_outcome_of(const json_t *response)
 {
-	const char *word = json_path_str(response, "outcome");
-	return str_eq(word, "ok") ? STEP_OK : str_eq(word, "failed") ? STEP_FAILED : STEP_TRY_AGAIN;
+	const char *word = json_path_str(response, STEP_FIELD_OUTCOME);
+	return str_eq(word, STEP_OUTCOME_OK)	   ? STEP_OK
+	       : str_eq(word, STEP_OUTCOME_FAILED) ? STEP_FAILED
+						   : STEP_TRY_AGAIN;
 }

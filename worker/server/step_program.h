@@ -2,6 +2,7 @@
  * gets a JSON request, and prints a JSON response. Worker process. */
 #pragma once
 #include "common/model/cluster_op.h"
+#include "common/model/step_fields.h"
 #include "worker/server/server.h"
 
 /* Returns libpq parameters with the credentials from postgresql.authentication.<section>. */

@@ -28,18 +28,20 @@ void managed_fill_raft(json_t *tree)
 	if (dir == NULL || !str_format(path, sizeof(path), "%s/" RAFT_PARTNERS_FILE, dir))
 		return;
 	json_auto_t *known = shared_load_json(path);
-	if (json_is_array(json_object_get(known, "partner_addrs")) &&
-		json_is_integer(json_object_get(known, "voters"))) {
-		json_object_set(raft, "partner_addrs", json_object_get(known, "partner_addrs"));
-		json_object_set(raft, "voters", json_object_get(known, "voters"));
-		if (json_is_object(json_object_get(known, "nodes")))
-			json_object_set(raft, "nodes", json_object_get(known, "nodes"));
-		json_object_set(raft, "quorum", json_object_get(known, "quorum"));
-		json_object_set(raft, "adopted", json_object_get(known, "adopted"));
-		json_object_set(raft, "site", json_object_get(known, "site"));
+	if (json_is_array(json_object_get(known, PARTNERS_FIELD_ADDRESSES)) &&
+		json_is_integer(json_object_get(known, PARTNERS_FIELD_VOTERS))) {
 		json_object_set(
-			raft, "certificate_unused", json_object_get(known, "certificate_unused"));
-		if (json_is_true(json_object_get(known, "learner")))
+			raft, "partner_addrs", json_object_get(known, PARTNERS_FIELD_ADDRESSES));
+		json_object_set(raft, "voters", json_object_get(known, PARTNERS_FIELD_VOTERS));
+		if (json_is_object(json_object_get(known, PARTNERS_FIELD_NODES)))
+			json_object_set(
+				raft, "nodes", json_object_get(known, PARTNERS_FIELD_NODES));
+		json_object_set(raft, "quorum", json_object_get(known, PARTNERS_FIELD_QUORUM));
+		json_object_set(raft, "adopted", json_object_get(known, PARTNERS_FIELD_ADOPTED));
+		json_object_set(raft, "site", json_object_get(known, PARTNERS_FIELD_SITE));
+		json_object_set(raft, "certificate_unused",
+			json_object_get(known, PARTNERS_FIELD_CERTIFICATE_UNUSED));
+		if (json_is_true(json_object_get(known, PARTNERS_FIELD_LEARNER)))
 			json_object_set_new(raft, "learner", json_true());
 	}
 }

@@ -12,6 +12,7 @@
 #include "common/core/str.h"
 #include "common/ext/json.h"
 #include "common/ext/yaml.h"
+#include "common/model/backup_steps.h"
 #include "common/model/restore.h"
 
 #define NAME_SET "abcdefghijklmnopqrstuvwxyz0123456789-"
@@ -308,9 +309,10 @@ enum err_code backup_find_program(const char *named, char out[static LIMIT_PATH]
 
 json_t *backup_source_request(const struct backup_settings *set)
 {
-	return json_pack("{s:s,s:s,s:I,s:I,s:i}", "stanza", set->source.stanza, "target",
-		set->source_target, "timeline", (json_int_t)set->source_timeline, "version",
-		(json_int_t)set->source_version, "settings", (int)set->source_settings);
+	return json_pack("{s:s,s:s,s:I,s:I,s:i}", REPO_FIELD_STANZA, set->source.stanza,
+		SOURCE_FIELD_TARGET, set->source_target, SOURCE_FIELD_TIMELINE,
+		(json_int_t)set->source_timeline, SOURCE_FIELD_VERSION,
+		(json_int_t)set->source_version, SOURCE_FIELD_SETTINGS, (int)set->source_settings);
 }
 
 void backup_write_conf(const struct backup_repository *repo, const char *data_dir,

@@ -3,21 +3,23 @@
 #include <string.h>
 
 #include "common/core/str.h"
+#include "common/model/pg_upgrade_steps.h"
 #include "worker/ha/cluster_ops/pg_upgrade.h"
 
 static const struct op_step steps[PGU_STEP_COUNT] = {
-	[PGU_STEP_PREPARE] = { OP_SIDE_JOB, "prepare", OP_PHASE(PGU_PREPARING), .tries_max = 1 },
-	[PGU_STEP_ANALYZE] = { OP_SIDE_JOB, "analyze", .tries_max = 5 },
-	[PGU_STEP_CLEAN] = { OP_SIDE_JOB, "clean", .tries_max = 3 },
-	[PGU_STEP_UNLINK] = { OP_SIDE_JOB, "unlink", .tries_max = 3 },
+	[PGU_STEP_PREPARE] = { OP_SIDE_JOB, PGU_JOB_PREPARE, OP_PHASE(PGU_PREPARING),
+		.tries_max = 1 },
+	[PGU_STEP_ANALYZE] = { OP_SIDE_JOB, PGU_JOB_ANALYZE, .tries_max = 5 },
+	[PGU_STEP_CLEAN] = { OP_SIDE_JOB, PGU_JOB_CLEAN, .tries_max = 3 },
+	[PGU_STEP_UNLINK] = { OP_SIDE_JOB, PGU_JOB_UNLINK, .tries_max = 3 },
 	[PGU_STEP_STOP_LEADER] = { OP_OWN },
-	[PGU_STEP_RUN] = { OP_OWN, "result" },
-	[PGU_STEP_UNDO] = { OP_JOB, "undo" },
+	[PGU_STEP_RUN] = { OP_OWN, PGU_JOB_RESULT },
+	[PGU_STEP_UNDO] = { OP_JOB, PGU_JOB_UNDO },
 	[PGU_STEP_KEYS] = { OP_KEYS, .each_phase = true },
-	[PGU_STEP_ACTIVATE] = { OP_JOB, "activate" },
+	[PGU_STEP_ACTIVATE] = { OP_JOB, PGU_JOB_ACTIVATE },
 	[PGU_STEP_STOP] = { OP_STOP },
-	[PGU_STEP_FOLLOW] = { OP_JOB, "follow" },
-	[PGU_STEP_DISCARD] = { OP_JOB, "discard", .each_phase = true },
+	[PGU_STEP_FOLLOW] = { OP_JOB, PGU_JOB_FOLLOW },
+	[PGU_STEP_DISCARD] = { OP_JOB, PGU_JOB_DISCARD, .each_phase = true },
 };
 
 const struct op_kind pgu_kind = { .name = "major upgrade",

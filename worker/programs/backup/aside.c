@@ -20,13 +20,13 @@ struct path aside_new_dir(void)
 
 struct path aside_shown(const struct job *j, const char *dir)
 {
-	const char *top = request_text(j, "directory");
+	const char *top = request_text(j, BACKUP_REQUEST_DIRECTORY);
 	return top[0] != '\0' ? path_of("%s/%s", top, dir) : path_of("%s in the repository", dir);
 }
 
 bool aside_is_possible(const struct repo *r)
 {
-	return request_text(r->j, "directory")[0] != '\0' || s3_can_move(r);
+	return request_text(r->j, BACKUP_REQUEST_DIRECTORY)[0] != '\0' || s3_can_move(r);
 }
 
 static void make_parents(const char *top, const char *below)
@@ -37,7 +37,7 @@ static void make_parents(const char *top, const char *below)
 
 void aside_move(const struct repo *r, const char *dir, const char *path)
 {
-	const char *top = request_text(r->j, "directory");
+	const char *top = request_text(r->j, BACKUP_REQUEST_DIRECTORY);
 	struct path below = path_of("%s/%s", dir, path);
 	if (top[0] == '\0') {
 		s3_move(r, path, below.s);

@@ -5,6 +5,7 @@
  * on the volumes of the data directory's, in directories with the prefix OUTSIDE_PREFIX. */
 #pragma once
 #include "common/core/child.h"
+#include "common/model/backup_steps.h"
 #include "common/model/history.h"
 #include "common/model/restore.h"
 #include "worker/programs/step/step.h"

@@ -171,7 +171,7 @@ void copies_fetch(const struct repo *r, const char *label, const char *dir, json
 	for (size_t i = 0; i < json_array_size(options); i++)
 		args[n++] = json_string_value(json_array_get(options, i));
 	stage_begin_writing("copying files", plan_find(r, label).bytes - omitted_bytes);
-	repo_run(r, request_number(r->j, "timeout"), args);
+	repo_run(r, request_number(r->j, BACKUP_REQUEST_TIMEOUT_S), args);
 	stage_begin("preparing WAL replay");
 	remove_recovery_settings(dir);
 	files_remove(path_of("%s/standby.signal", dir).s);

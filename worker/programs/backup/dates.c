@@ -30,7 +30,8 @@ static int64_t gap_before_s(const struct repo *r, size_t index)
 /* Without a schedule, only the other gaps tell what is usual. */
 static int64_t usual_gap_s(const struct repo *r)
 {
-	int64_t interval_s = request_number(r->j, "interval"), longest_s = 0, second_s = 0;
+	int64_t interval_s = request_number(r->j, BACKUP_REQUEST_INTERVAL_S), longest_s = 0,
+		second_s = 0;
 	for (size_t i = 1; i < repo_backup_count(r); i++) {
 		int64_t gap_s = gap_before_s(r, i);
 		second_s = MAX(second_s, MIN(longest_s, gap_s));

@@ -73,7 +73,9 @@ static struct set set_of(const struct repo *r, const struct lineage *l, size_t i
 		s.kinds |= KIND_OWN | (sound ? KIND_SOUND : 0);
 	if (sound && u->phase != PGU_NONE && !pgu_ended(u) && str_eq(system_id.s, u->old_system_id))
 		s.kinds |= KIND_BEFORE_UPGRADE;
-	if (sound && !abandoned && s.stop_s <= request_number(r->j, "options.restored_at"))
+	if (sound && !abandoned &&
+		s.stop_s <= request_number(r->j,
+				    FIELD_IN(STEP_REQUEST_OPTIONS, EXPIRE_OPTION_RESTORED_AT)))
 		s.kinds |= KIND_BEFORE_RESTORE;
 	return s;
 }
@@ -82,13 +84,16 @@ static struct set set_of(const struct repo *r, const struct lineage *l, size_t i
 static void keep_kind(const struct repo *r, struct set *sets, size_t count, unsigned kind)
 {
 	const struct job *j = r->j;
-	int64_t span_s = request_number(j, "options.span"), seen = 0;
+	int64_t span_s = request_number(j, FIELD_IN(STEP_REQUEST_OPTIONS, EXPIRE_OPTION_SPAN_S)),
+		seen = 0;
 	int64_t from_s = dates_span_start(r, span_s);
 	bool covered = span_s == 0;
 	for (size_t i = count; i-- > 0;) {
 		if ((sets[i].kinds & kind) == 0)
 			continue;
-		sets[i].kept |= seen++ < request_number(j, "options.count") || !covered;
+		sets[i].kept |= seen++ < request_number(j, FIELD_IN(STEP_REQUEST_OPTIONS,
+								   EXPIRE_OPTION_COUNT)) ||
+				!covered;
 		covered |= sets[i].stop_s < from_s;
 	}
 }
@@ -109,8 +114,8 @@ static void keep_newest_sound(
 
 static void remove_set(const struct repo *r, const char *label)
 {
-	gate_need_leader(r->j, request_number(r->j, "timeline"));
-	repo_run(r, request_number(r->j, "timeout"),
+	gate_need_leader(r->j, request_number(r->j, BACKUP_REQUEST_TIMELINE));
+	repo_run(r, request_number(r->j, BACKUP_REQUEST_TIMEOUT_S),
 		(const char *[]){ "expire", "--set", label, "--repo1-retention-archive-type=full",
 			"--repo1-retention-archive=" RETENTION_FOREVER, NULL });
 }
@@ -135,15 +140,15 @@ static void remove_oldest(const struct repo *r, const struct set *sets, size_t c
 		"--repo1-retention-diff=" RETENTION_FOREVER, NULL };
 	if (usual && !all_wal)
 		args[2] = NULL;
-	gate_need_leader(r->j, request_number(r->j, "timeline"));
-	repo_run(r, request_number(r->j, "timeout"), args);
+	gate_need_leader(r->j, request_number(r->j, BACKUP_REQUEST_TIMELINE));
+	repo_run(r, request_number(r->j, BACKUP_REQUEST_TIMEOUT_S), args);
 }
 
 /* The backup that has just ended proves that the list is of this moment, and of this repository. A
  * worker of an earlier release does not name it. */
 static void need_complete_list(const struct repo *r)
 {
-	const char *taken = request_text(r->j, "options.after");
+	const char *taken = request_text(r->j, FIELD_IN(STEP_REQUEST_OPTIONS, EXPIRE_OPTION_AFTER));
 	bool found = taken[0] == '\0';
 	for (size_t i = 0; i < repo_backup_count(r); i++) {
 		const json_t *b = json_array_get(json_object_get(r->info, "backup"), i);
@@ -160,9 +165,9 @@ static void need_complete_list(const struct repo *r)
 static struct path doubt_about_newer(const struct repo *r, const struct lineage *l)
 {
 	json_auto_t *record = record_read(r);
-	if (json_path_int(record, "failed_ms") != 0)
+	if (json_path_int(record, VERIFIED_FIELD_FAILED_MS) != 0)
 		return path_of("the last verification of a backup has failed");
-	if (json_object_get(record, "unreadable") != NULL)
+	if (json_object_get(record, VERIFIED_FIELD_UNREADABLE) != NULL)
 		return path_of("the result of the last verification could not be read; pgregentctl "
 			       "backup verify writes a new one");
 	struct foreign found = foreign_find(r, l);
@@ -180,13 +185,16 @@ static void respond_evidence(struct job *j, const struct set *sets, size_t count
 		kept += sets[i].kept;
 		oldest = sets[i].kept ? sets[i].label : oldest;
 	}
-	respond_with(j, "evidence",
+	respond_with(j, EXPIRE_FIELD_EVIDENCE,
 		json_sprintf("full_backups=%zu expired=%zu oldest_kept=%s newest=%s timeline=%lld "
 			     "retention_count=%lld retention_s=%lld",
-			count, count - kept, oldest, request_text(j, "options.after"),
-			(long long)request_number(j, "timeline"),
-			(long long)request_number(j, "options.count"),
-			(long long)request_number(j, "options.span")));
+			count, count - kept, oldest,
+			request_text(j, FIELD_IN(STEP_REQUEST_OPTIONS, EXPIRE_OPTION_AFTER)),
+			(long long)request_number(j, BACKUP_REQUEST_TIMELINE),
+			(long long)request_number(
+				j, FIELD_IN(STEP_REQUEST_OPTIONS, EXPIRE_OPTION_COUNT)),
+			(long long)request_number(
+				j, FIELD_IN(STEP_REQUEST_OPTIONS, EXPIRE_OPTION_SPAN_S))));
 }
 
 void step_expire(struct job *j)
@@ -194,7 +202,8 @@ void step_expire(struct job *j)
 	static struct lineage l; /* large */
 	struct repo r;
 	size_t count = 0;
-	if (request_number(j, "options.count") <= 0 && request_number(j, "options.span") <= 0)
+	if (request_number(j, FIELD_IN(STEP_REQUEST_OPTIONS, EXPIRE_OPTION_COUNT)) <= 0 &&
+		request_number(j, FIELD_IN(STEP_REQUEST_OPTIONS, EXPIRE_OPTION_SPAN_S)) <= 0)
 		fail("the request has no retention");
 	step_lock(j, "expire"); /* A restore chooses and reads its backup only afterwards. */
 	repo_need(j, &r);
@@ -202,7 +211,7 @@ void step_expire(struct job *j)
 	lineage_need_own(&r, &l);
 	struct path doubt = doubt_about_newer(&r, &l);
 	if (doubt.s[0] != '\0') {
-		respond_with(j, "not_expired", json_string(doubt.s));
+		respond_with(j, BACKUP_FIELD_NOT_EXPIRED, json_string(doubt.s));
 		return;
 	}
 	AUTO_FREE struct set *sets = calloc(repo_backup_count(&r) + 1, sizeof(*sets));

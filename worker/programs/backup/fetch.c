@@ -26,7 +26,7 @@
 
 static struct path pause_file(const struct job *j)
 {
-	return path_of("%s/fetch.paused", request_text(j, "runtime_dir"));
+	return path_of("%s/" BACKUP_FETCH_PAUSED_FILE, request_text(j, STEP_REQUEST_RUNTIME_DIR));
 }
 
 /* The worker makes the file for a promotion, and a fetch that was too slow makes it too. */
@@ -41,15 +41,16 @@ static bool is_paused(const char *file)
 static bool get(const struct job *j, const char *name, const char *to)
 {
 	struct path pause = pause_file(j);
-	int64_t limit_s = request_number(j, "fetch_timeout");
+	int64_t limit_s = request_number(j, BACKUP_REQUEST_FETCH_TIMEOUT_S);
 	struct wait w = wait_begin(limit_s * 1000, LOOK_MS);
 	struct err err = ERR_INIT;
 	if (is_paused(pause.s))
 		_exit(1);
 	struct path program = repo_program(j);
 	struct child c = { .death_signal = SIGKILL,
-		.argv = (const char *[]){ program.s, "--config", request_text(j, "own.config"),
-			"--stanza", request_text(j, "own.stanza"), "archive-get", name, to,
+		.argv = (const char *[]){ program.s, "--config",
+			request_text(j, BACKUP_REQUEST_OWN_CONFIG), "--stanza",
+			request_text(j, BACKUP_REQUEST_OWN_STANZA), "archive-get", name, to,
 			NULL } };
 	if (child_start(&c, &err) != ERR_OK)
 		fail("%s", err.text);

@@ -140,7 +140,7 @@ static uint64_t current_segment(const struct repo *r, const struct lineage *l)
 {
 	uint64_t lsn = 0;
 	time_limit(ASK_S, "a query on the primary");
-	PGconn *conn = sql_connect(json_object_get(r->j->request, "local"), NULL);
+	PGconn *conn = sql_connect(json_object_get(r->j->request, STEP_REQUEST_LOCAL), NULL);
 	PGresult *rows =
 		sql_rows(conn, "SELECT lsn, pg_walfile_name(lsn) FROM pg_current_wal_lsn() lsn");
 	if (!str_to_lsn(PQgetvalue(rows, 0, 0), &lsn) ||
@@ -255,9 +255,9 @@ struct foreign foreign_find(const struct repo *r, const struct lineage *l)
 void foreign_respond(struct job *j, const struct foreign *f)
 {
 	if (f->segment[0] != '\0')
-		respond_with(j, "false_segment", json_string(f->segment));
+		respond_with(j, BACKUP_FIELD_FALSE_SEGMENT, json_string(f->segment));
 	if (f->timeline != 0)
-		respond_with(j, "foreign_timeline", json_integer(f->timeline));
+		respond_with(j, BACKUP_FIELD_FOREIGN_TIMELINE, json_integer(f->timeline));
 }
 
 /* ---- moving them aside ---- */
@@ -265,7 +265,7 @@ void foreign_respond(struct job *j, const struct foreign *f)
 /* A recovery to the latest timeline stops at the first ID without a history file. */
 static void archive_placeholder(const struct repo *r, const char *name)
 {
-	struct path file = path_of("%s/%s", request_text(r->j, "runtime_dir"), name);
+	struct path file = path_of("%s/%s", request_text(r->j, STEP_REQUEST_RUNTIME_DIR), name);
 	files_write(file.s, TIMELINE_PLACEHOLDER);
 	repo_run(r, ASK_S, (const char *[]){ "archive-push", "--no-archive-async", file.s, NULL });
 	unlink(file.s);
@@ -283,11 +283,12 @@ void step_set_foreign_aside(struct job *j)
 	struct foreign found = foreign_find(&r, &l);
 	foreign_respond(j, &found);
 	dates_list_future(&r, found.paths);
-	respond_with(j, "files", found.paths);
+	respond_with(j, REPAIR_FIELD_FILES, found.paths);
 	bool movable = aside_is_possible(&r);
 	if (movable)
-		respond_with(j, "moved_to", text_json(aside_shown(j, aside.s).s));
-	if (json_is_true(json_path(j->request, "options.check")))
+		respond_with(j, REPAIR_FIELD_MOVED_TO, text_json(aside_shown(j, aside.s).s));
+	if (json_is_true(
+		    json_path(j->request, FIELD_IN(STEP_REQUEST_OPTIONS, REPAIR_OPTION_CHECK))))
 		return;
 	if (!movable && json_array_size(found.paths) > 0)
 		fail("files can be moved only in a directory, and on S3 with an access key");

@@ -30,10 +30,11 @@ static json_t *read_document(const struct job *j, const char *name, const char *
 {
 	AUTO(buf) text = BUF_INIT(OUTPUT_MAX);
 	struct err err = ERR_INIT;
-	if (runfile_read(request_text(j, "runtime_dir"), name, &text, &err) != ERR_OK)
+	if (runfile_read(request_text(j, STEP_REQUEST_RUNTIME_DIR), name, &text, &err) != ERR_OK)
 		return NULL;
 	json_auto_t *doc = json_read(buf_str(&text), text.len, NULL);
-	bool ours = system_id[0] == '\0' || str_eq(json_path_str(doc, "system_id"), system_id);
+	bool ours =
+		system_id[0] == '\0' || str_eq(json_path_str(doc, GATE_FIELD_SYSTEM_ID), system_id);
 	return ours ? json_incref(doc) : NULL;
 }
 
@@ -59,17 +60,18 @@ struct gate gate_read(const struct job *j, const char *system_id)
 		j, LEADER_HISTORY_FILE, system_id[0] != '\0' ? system_id : own_system_id(j).s);
 	struct gate g = { .doc = doc,
 		.file = BUF_INIT(HISTORY_FILE_MAX),
-		.published = request_text(j, "member")[0] != '\0',
-		.standby_cluster = json_is_true(json_object_get(j->request, "standby_cluster")),
+		.published = request_text(j, BACKUP_REQUEST_MEMBER)[0] != '\0',
+		.standby_cluster =
+			json_is_true(json_object_get(j->request, BACKUP_REQUEST_STANDBY_CLUSTER)),
 		.history = { .rows = "", .false_from = "" } };
 	if (!g.published || g.standby_cluster)
 		return g;
-	g.history = (struct leader_history){ .timeline = json_path_int(doc, "timeline"),
-		.reserved = json_path_int(doc, "reserved"),
-		.role = (enum archive_role)json_path_int(doc, "role"),
-		.rows = json_path_or_empty(doc, "rows"),
-		.false_from = json_path_or_empty(doc, "false_from"),
-		.unwritten_from = json_path_str(doc, "unwritten_from") };
+	g.history = (struct leader_history){ .timeline = json_path_int(doc, GATE_FIELD_TIMELINE),
+		.reserved = json_path_int(doc, GATE_FIELD_RESERVED),
+		.role = (enum archive_role)json_path_int(doc, GATE_FIELD_ROLE),
+		.rows = json_path_or_empty(doc, GATE_FIELD_ROWS),
+		.false_from = json_path_or_empty(doc, GATE_FIELD_FALSE_FROM),
+		.unwritten_from = json_path_str(doc, GATE_FIELD_UNWRITTEN_FROM) };
 	if (g.history.timeline > 1 && files_read(gate_history_path(j, g.history.timeline).s, &text))
 		gate_take_file(&g, buf_str(&text));
 	return g;
@@ -87,7 +89,7 @@ int64_t gate_written_timeline(const struct job *j, const struct gate *g)
 {
 	AUTO(buf) text = BUF_INIT(LIMIT_PATH);
 	struct path file = path_of("%s/" WRITTEN_FILE, j->data.s);
-	struct path ending = path_of(" %s\n", request_text(j, "member"));
+	struct path ending = path_of(" %s\n", request_text(j, BACKUP_REQUEST_MEMBER));
 	struct err err = ERR_INIT;
 	char *rest = NULL;
 	int64_t wrote = files_read(file.s, &text) ? strtoll(buf_str(&text), &rest, 10) : 0;
@@ -119,7 +121,8 @@ void gate_need_leader(const struct job *j, int64_t timeline)
 struct timeline_range gate_unknown_timelines(const struct job *j)
 {
 	json_auto_t *doc = read_document(j, UNKNOWN_TIMELINES_FILE, own_system_id(j).s);
-	return (struct timeline_range){ json_path_int(doc, "first"), json_path_int(doc, "last") };
+	return (struct timeline_range){ json_path_int(doc, GATE_FIELD_FIRST),
+		json_path_int(doc, GATE_FIELD_LAST) };
 }
 
 void gate_note_unknown(const struct job *j, int64_t first, int64_t last)
@@ -129,13 +132,14 @@ void gate_note_unknown(const struct job *j, int64_t first, int64_t last)
 	/* Between two ranges there may be timelines of leaders, so the older one is forgotten. */
 	if (last <= old.last)
 		return;
-	json_auto_t *doc = json_pack("{s:s,s:I,s:I}", "system_id", own_system_id(j).s, "first",
+	json_auto_t *doc = json_pack("{s:s,s:I,s:I}", GATE_FIELD_SYSTEM_ID, own_system_id(j).s,
+		GATE_FIELD_FIRST,
 		(json_int_t)(old.last != 0 && first <= old.last + 1 ? MIN(old.first, first)
 								    : first),
-		"last", (json_int_t)last);
+		GATE_FIELD_LAST, (json_int_t)last);
 	AUTO_FREE char *text = json_compact(doc);
-	if (text == NULL || runfile_write(request_text(j, "runtime_dir"), UNKNOWN_TIMELINES_FILE,
-				    text, strlen(text), &err) != ERR_OK)
+	if (text == NULL || runfile_write(request_text(j, STEP_REQUEST_RUNTIME_DIR),
+				    UNKNOWN_TIMELINES_FILE, text, strlen(text), &err) != ERR_OK)
 		fprintf(stderr, "pgregent-backup: could not note timeline %" PRId64 ": %s\n", last,
 			err.text);
 }

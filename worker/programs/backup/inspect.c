@@ -30,7 +30,7 @@ PGconn *inspect_log_in(const struct job *j, int major, const char *database)
 		major >= 14 ? " -c idle_session_timeout=0" : "",
 		major >= 17 ? " -c event_triggers=off -c transaction_timeout=0" : "");
 	const struct sql_word words[] = { { "host", j->sockets.s }, { "port", PRIVATE_PORT },
-		{ "user", request_text(j, "superuser") }, { "dbname", database },
+		{ "user", request_text(j, BACKUP_REQUEST_SUPERUSER) }, { "dbname", database },
 		{ "options", options.s }, { "connect_timeout", "0" }, { 0 } };
 	PGconn *conn = sql_open(NULL, words);
 	if (PQstatus(conn) == CONNECTION_OK)

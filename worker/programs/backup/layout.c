@@ -44,7 +44,7 @@ struct path layout_obstacle(const struct job *j)
 
 void step_layout(struct job *j)
 {
-	respond_with(j, "obstacle", text_json(layout_obstacle(j).s));
+	respond_with(j, LAYOUT_FIELD_OBSTACLE, text_json(layout_obstacle(j).s));
 }
 
 static bool has_wal_after(const struct job *j, int64_t timeline)
@@ -68,8 +68,10 @@ bool layout_data_is_archived(const struct job *j)
 	struct pg_control k = data_control(j->data.s);
 	int64_t timeline = pg_control_timeline(&k);
 	struct repo r;
-	if (!k.valid || request_text(j, "own.config")[0] == '\0' || has_wal_after(j, timeline) ||
-		!repo_open(j, "own", request_text(j, "system_id"), 0, &r) ||
+	if (!k.valid || request_text(j, BACKUP_REQUEST_OWN_CONFIG)[0] == '\0' ||
+		has_wal_after(j, timeline) ||
+		!repo_open(
+			j, BACKUP_REQUEST_OWN, request_text(j, BACKUP_REQUEST_SYSTEM_ID), 0, &r) ||
 		!lineage_read(&r, timeline, &l))
 		return false;
 	struct segment last = repo_last_segment(&r, timeline);

@@ -32,7 +32,8 @@ static void push(const struct repo *r, const json_t *note)
 	AUTO(buf) output = BUF_INIT(OUTPUT_MAX);
 	AUTO_FD lock = step_lock(r->j, "note");
 	AUTO_FREE char *text = json_compact(note);
-	struct path file = path_of("%s/" LEADER_NOTE_FILE, request_text(r->j, "runtime_dir"));
+	struct path file =
+		path_of("%s/" LEADER_NOTE_FILE, request_text(r->j, STEP_REQUEST_RUNTIME_DIR));
 	(void)lock;
 	if (text == NULL)
 		fail("out of memory");
@@ -40,7 +41,8 @@ static void push(const struct repo *r, const json_t *note)
 	if (!repo_try(r, ASK_S,
 		    (const char *[]){ "archive-push", "--no-archive-async", file.s, NULL },
 		    &output))
-		json_object_set_new(r->j->response, "note_error", text_json(output_end(&output)));
+		json_object_set_new(
+			r->j->response, BACKUP_FIELD_NOTE_ERROR, text_json(output_end(&output)));
 	unlink(file.s);
 }
 
@@ -51,10 +53,10 @@ void leader_note_save(const struct repo *r, const struct foreign *found)
 	AUTO(gate) g = gate_read(r->j, "");
 	if (g.history.role != ARCHIVE_LEADS)
 		return;
-	json_auto_t *note =
-		json_pack("{s:I,s:s,s:I,s:s*}", "timeline", (json_int_t)g.history.timeline,
-			"member", request_text(r->j, "member"), "seen", (json_int_t)seen,
-			"false_segment", found->segment[0] != '\0' ? found->segment : NULL);
+	json_auto_t *note = json_pack("{s:I,s:s,s:I,s:s*}", "timeline",
+		(json_int_t)g.history.timeline, "member", request_text(r->j, BACKUP_REQUEST_MEMBER),
+		"seen", (json_int_t)seen, "false_segment",
+		found->segment[0] != '\0' ? found->segment : NULL);
 	if (json_object_size(found->false_files) > 0)
 		json_object_set(note, "false_files", found->false_files);
 	push(r, note);
@@ -71,7 +73,8 @@ static void push_end(const struct repo *r, json_t *old, const char *by, const ch
 
 bool leader_note_is_own_stanza(const struct job *j)
 {
-	return str_eq(request_text(j, "remembered.place"), request_text(j, "place"));
+	return str_eq(
+		request_text(j, BACKUP_REQUEST_KNOWN_PLACE), request_text(j, BACKUP_REQUEST_PLACE));
 }
 
 /* Both sites may use one stanza, and then the other site's note must stay. */
@@ -82,18 +85,20 @@ void leader_note_demotion(const struct repo *r)
 		return;
 	json_auto_t *note = leader_note_read(r);
 	bool wrote_last =
-		str_eq(json_path_str(note, "member"), request_text(j, "member")) ||
+		str_eq(json_path_str(note, "member"), request_text(j, BACKUP_REQUEST_MEMBER)) ||
 		(leader_note_is_own_stanza(j) &&
-			str_eq(stanza_newest_label(r).s, request_text(j, "remembered.backup")));
+			str_eq(stanza_newest_label(r).s,
+				request_text(j, BACKUP_REQUEST_KNOWN_BACKUP)));
 	if (wrote_last && json_object_get(note, "ended") == NULL)
-		push_end(r, note, "demotion", request_text(j, "options.upstream"));
+		push_end(r, note, "demotion",
+			request_text(j, FIELD_IN(STEP_REQUEST_OPTIONS, MAINTAIN_OPTION_UPSTREAM)));
 }
 
 void step_note_move(struct job *j)
 {
-	const char *to = request_text(j, "options.to");
+	const char *to = request_text(j, FIELD_IN(STEP_REQUEST_OPTIONS, MOVE_OPTION_TO));
 	struct repo r;
-	if (!repo_open(j, "options.former", request_text(j, "system_id"), 0, &r))
+	if (!repo_open(j, BACKUP_REQUEST_FORMER, request_text(j, BACKUP_REQUEST_SYSTEM_ID), 0, &r))
 		return;
 	json_auto_t *note = leader_note_read(&r);
 	push_end(&r, note, to[0] != '\0' ? "move" : "removal", to);

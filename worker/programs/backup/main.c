@@ -31,22 +31,22 @@ static const struct step {
 	const char *lock; /* steps with the same one run one after the other */
 	bool method;
 } steps[] = {
-	{ "maintain", step_maintain, "maintain", false },
-	{ "backup", step_backup, "backup", false },
-	{ "expire", step_expire, "backup", false },
-	{ "new-repository", step_new_repository, NULL, false },
-	{ "set-foreign-aside", step_set_foreign_aside, "maintain", false },
-	{ "note-move", step_note_move, "maintain", false },
-	{ "list", step_list, NULL, false },
-	{ "verify", step_verify, NULL, false },
-	{ "autoverify", step_autoverify, NULL, false },
-	{ "verify-state", step_verify_state, NULL, false },
-	{ "verify-clean", step_verify_clean, NULL, false },
-	{ "flush", step_flush, NULL, false },
+	{ BACKUP_JOB_MAINTAIN, step_maintain, "maintain", false },
+	{ BACKUP_JOB_BACKUP, step_backup, "backup", false },
+	{ BACKUP_JOB_EXPIRE, step_expire, "backup", false },
+	{ BACKUP_JOB_NEW_REPOSITORY, step_new_repository, NULL, false },
+	{ BACKUP_JOB_SET_ASIDE, step_set_foreign_aside, "maintain", false },
+	{ BACKUP_JOB_NOTE_MOVE, step_note_move, "maintain", false },
+	{ BACKUP_JOB_LIST, step_list, NULL, false },
+	{ BACKUP_JOB_VERIFY, step_verify, NULL, false },
+	{ BACKUP_JOB_AUTOVERIFY, step_autoverify, NULL, false },
+	{ BACKUP_JOB_VERIFY_STATE, step_verify_state, NULL, false },
+	{ BACKUP_JOB_VERIFY_CLEAN, step_verify_clean, NULL, false },
+	{ BACKUP_JOB_FLUSH, step_flush, NULL, false },
 	{ COPY_JOB_RESTORE, step_copy_restore, COPY_STEP_LOCK, false },
 	{ COPY_JOB_SERVE, step_copy_serve, COPY_STEP_LOCK, false },
 	{ COPY_JOB_REMOVE, step_copy_remove, COPY_STEP_LOCK, false },
-	{ "layout", step_layout, NULL, false },
+	{ BACKUP_JOB_LAYOUT, step_layout, NULL, false },
 	{ RESTORE_JOB_SURVEY, restore_step_survey, NULL, false },
 	{ RESTORE_JOB_CHECK, restore_step_check, NULL, false },
 	{ RESTORE_JOB_PREPARE, restore_step_prepare, "rst", false },
@@ -56,9 +56,9 @@ static const struct step {
 	{ RESTORE_JOB_FOLLOW, restore_step_follow, "rst", false },
 	{ RESTORE_JOB_DISCARD, restore_step_discard, "rst", false },
 	{ RESTORE_JOB_FINISH, restore_step_finish, "rst", false },
-	{ "inspect", step_inspect, NULL, false },
-	{ "clone", step_clone, "clone", true },
-	{ "bootstrap", step_bootstrap, "rst", true },
+	{ BACKUP_JOB_INSPECT, step_inspect, NULL, false },
+	{ BACKUP_JOB_CLONE, step_clone, "clone", true },
+	{ BACKUP_JOB_BOOTSTRAP, step_bootstrap, "rst", true },
 };
 
 static struct {
@@ -72,7 +72,7 @@ static struct {
 static const char *response_text(const struct job *j)
 {
 	struct err err = ERR_INIT;
-	const char *dir = request_text(j, "runtime_dir");
+	const char *dir = request_text(j, STEP_REQUEST_RUNTIME_DIR);
 	char *text = json_compact(j->response);
 	if (text == NULL || strlen(text) < LIMIT_JOB_OUTPUT || dir[0] == '\0')
 		return text;
@@ -80,9 +80,10 @@ static const char *response_text(const struct job *j)
 	if (runfile_write(dir, name.s, text, strlen(text), &err) != ERR_OK)
 		fail("could not write the response: %s", err.text);
 	/* The worker has to mask secrets in an error, and can pass on any other response unread. */
-	return json_compact(json_pack("{s:s,s:s,s:s,s:b}", "outcome", "failed", "error",
-		"the response is too long", "response_file", name.s, "response_ok",
-		json_path_or_empty(j->response, "error")[0] == '\0'));
+	return json_compact(json_pack("{s:s,s:s,s:s,s:b}", STEP_FIELD_OUTCOME, STEP_OUTCOME_FAILED,
+		STEP_FIELD_ERROR, "the response is too long", BACKUP_FIELD_RESPONSE_FILE, name.s,
+		BACKUP_FIELD_RESPONSE_OK,
+		json_path_or_empty(j->response, STEP_FIELD_ERROR)[0] == '\0'));
 }
 
 void step_respond(const char *outcome, const char *error)
@@ -104,8 +105,8 @@ void step_respond(const char *outcome, const char *error)
 				json_string_value(text_json(error)));
 		_exit(error[0] != '\0');
 	}
-	respond_with(j, "outcome", json_string(outcome));
-	respond_with(j, "error", text_json(error));
+	respond_with(j, STEP_FIELD_OUTCOME, json_string(outcome));
+	respond_with(j, STEP_FIELD_ERROR, text_json(error));
 	const char *text = response_text(j);
 	if (text == NULL)
 		_exit(1);
@@ -142,7 +143,7 @@ void time_limit(int64_t seconds, const char *what)
 /* Child processes inherit the lock, so a step also waits for what a killed one has left running. */
 int step_lock(const struct job *j, const char *name)
 {
-	struct path path = path_of("%s/%s.lock", request_text(j, "runtime_dir"), name);
+	struct path path = path_of("%s/%s.lock", request_text(j, STEP_REQUEST_RUNTIME_DIR), name);
 	int fd = open(path.s, O_RDWR | O_CREAT, 0600);
 	time_limit(LOCK_S, "the previous step");
 	if (fd < 0 || flock(fd, LOCK_EX) < 0)
@@ -167,14 +168,15 @@ static struct path real_data_dir(const char *path)
 static void read_request(struct job *j, const char *runtime_dir)
 {
 	AUTO(buf) file = BUF_INIT(OUTPUT_MAX);
-	if (runtime_dir != NULL && !files_read(path_of("%s/backup.json", runtime_dir).s, &file))
+	if (runtime_dir != NULL &&
+		!files_read(path_of("%s/" BACKUP_REQUEST_FILE, runtime_dir).s, &file))
 		fail("could not read %s/backup.json, which the agent writes", runtime_dir);
-	const char *text = runtime_dir != NULL ? buf_str(&file) : getenv("PGREGENT_BACKUP");
+	const char *text = runtime_dir != NULL ? buf_str(&file) : getenv(BACKUP_REQUEST_VARIABLE);
 	j->request = json_read_str(text);
-	if (request_text(j, "data_dir")[0] != '/')
+	if (request_text(j, STEP_REQUEST_DATA_DIR)[0] != '/')
 		fail("the request is malformed");
-	pgu_decode(json_object_get(j->request, "upgrade"), &j->u);
-	j->data = real_data_dir(request_text(j, "data_dir"));
+	pgu_decode(json_object_get(j->request, STEP_REQUEST_UPGRADE), &j->u);
+	j->data = real_data_dir(request_text(j, STEP_REQUEST_DATA_DIR));
 	files_pin(j->data.s);
 	/* j->cwd stays empty, because another step may remove the work directory at any time. */
 	j->work = path_of("%s.restore", j->data.s);
@@ -200,22 +202,23 @@ int main(int argc, char **argv)
 	pid_t job_pid = getpid();
 	if (argc == 2 && strcmp(argv[1], "--version") == 0)
 		return printf("pgregent-backup %s\n", PGREGENT_VERSION) < 0;
-	if (argc == 5 && strcmp(argv[1], "fetch") == 0) {
+	if (argc == 5 && strcmp(argv[1], BACKUP_JOB_FETCH) == 0) {
 		read_request(&self.job, argv[2]);
-		passphrase_choose(&self.job, "own", 0); /* it must not delay a promotion */
+		passphrase_choose(
+			&self.job, BACKUP_REQUEST_OWN, 0); /* it must not delay a promotion */
 		fetch_wal(&self.job, argv[3], argv[4]);
 	}
 	if (argc == 4 && strcmp(argv[1], BACKUP_PUSH_STEP) == 0) {
 		read_request(&self.job, argv[2]);
 		self.pushes = true;
-		passphrase_choose(&self.job, "own", ASK_S);
+		passphrase_choose(&self.job, BACKUP_REQUEST_OWN, ASK_S);
 		step_push(&self.job, argv[3]);
-		step_respond("ok", "");
+		step_respond(STEP_OUTCOME_OK, "");
 	}
 	for (unsigned i = 0; argc >= 2 && i < ARRAY_LEN(steps); i++)
 		step = str_eq(argv[1], steps[i].name) ? &steps[i] : step;
 	if (step == NULL || argc != 2 + step->method ||
-		(!step->method && getenv("PGREGENT_BACKUP") == NULL)) {
+		(!step->method && getenv(BACKUP_REQUEST_VARIABLE) == NULL)) {
 		fprintf(stderr, "pgregent-backup is started by pgregent: use pgregentctl backup\n");
 		return 2;
 	}
@@ -223,7 +226,7 @@ int main(int argc, char **argv)
 	self.job.response = json_object();
 	read_request(&self.job, step->method ? argv[2] : NULL);
 	/* The output of other programs is parsed, and they must not inherit the passwords. */
-	if (unsetenv("PGREGENT_BACKUP") < 0 || setenv("LC_ALL", "C", 1) < 0)
+	if (unsetenv(BACKUP_REQUEST_VARIABLE) < 0 || setenv("LC_ALL", "C", 1) < 0)
 		fail("could not change the environment: %m");
 	umask(027);
 	if (step->run == step_verify || step->run == step_autoverify)
@@ -237,16 +240,16 @@ int main(int argc, char **argv)
 		scratch_reclaim(&self.job);
 	if (step->lock != NULL) {
 		step_lock(&self.job, step->lock);
-		self.job.sockets =
-			path_of("%s/%s", request_text(&self.job, "runtime_dir"), step->lock);
+		self.job.sockets = path_of(
+			"%s/%s", request_text(&self.job, STEP_REQUEST_RUNTIME_DIR), step->lock);
 	}
 	if (step->run != step_copy_serve && step->run != step_copy_remove)
-		passphrase_choose(&self.job, "own", ASK_S);
+		passphrase_choose(&self.job, BACKUP_REQUEST_OWN, ASK_S);
 	if (step->run == step_bootstrap || step->run == step_inspect)
-		passphrase_choose(&self.job, "source", ASK_S);
+		passphrase_choose(&self.job, BACKUP_REQUEST_SOURCE, ASK_S);
 	if (step->run == step_note_move)
-		passphrase_choose(&self.job, "options.former", ASK_S);
+		passphrase_choose(&self.job, BACKUP_REQUEST_FORMER, ASK_S);
 	report_progress(step, job_pid);
 	step->run(&self.job);
-	step_respond("ok", "");
+	step_respond(STEP_OUTCOME_OK, "");
 }

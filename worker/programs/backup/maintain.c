@@ -26,7 +26,7 @@
 void archive_flush(const struct repo *r)
 {
 	time_limit(ASK_S, "a commit on the primary");
-	PGconn *conn = sql_connect(json_object_get(r->j->request, "local"), NULL);
+	PGconn *conn = sql_connect(json_object_get(r->j->request, STEP_REQUEST_LOCAL), NULL);
 	PQclear(sql_rows(conn, "SET synchronous_commit = local; "
 			       "SELECT txid_current()"));
 	PQfinish(conn);
@@ -46,10 +46,10 @@ static const char settings_query[] = "WITH files AS (SELECT * FROM pg_file_setti
 static void check_settings(struct job *j)
 {
 	time_limit(ASK_S, "a query on the primary");
-	PGconn *conn = sql_connect(json_object_get(j->request, "local"), NULL);
+	PGconn *conn = sql_connect(json_object_get(j->request, STEP_REQUEST_LOCAL), NULL);
 	PGresult *rows = sql_rows(conn, settings_query);
 	if (!PQgetisnull(rows, 0, 1))
-		respond_with(j, "rival", text_json(PQgetvalue(rows, 0, 1)));
+		respond_with(j, MAINTAIN_FIELD_RIVAL, text_json(PQgetvalue(rows, 0, 1)));
 	if (!str_eq(PQgetvalue(rows, 0, 0), "on"))
 		fail("archive_mode is %s until PostgreSQL is restarted: run pgregentctl restart "
 		     "with the cluster's name and --rolling",
@@ -73,7 +73,7 @@ static bool close_gaps(
 		if (files_exist(path_of("%s/pg_wal/archive_status/%s.ready", j->data.s, name.s).s))
 			break;
 		if (!files_exist(file.s)) {
-			respond_with(j, "missing", json_string(name.s));
+			respond_with(j, BACKUP_FIELD_MISSING, json_string(name.s));
 			return false;
 		}
 		repo_run(r, ASK_S,
@@ -103,11 +103,12 @@ static void note_unknown_timelines(const struct repo *r)
 
 static json_t *describe(const struct backup *b)
 {
-	return json_pack("{s:s,s:s?,s:I,s:I,s:I,s:I,s:I,s:b}", "label", b->label, "type",
-		json_path_str(b->json, "type"), "start", (json_int_t)b->start_s, "stop",
-		(json_int_t)b->stop_s, "timeline", (json_int_t)b->timeline, "bytes",
-		(json_int_t)b->bytes, "stored_bytes",
-		json_path_int(b->json, "info.repository.delta"), "damaged", b->damaged);
+	return json_pack("{s:s,s:s?,s:I,s:I,s:I,s:I,s:I,s:b}", ENTRY_FIELD_LABEL, b->label,
+		ENTRY_FIELD_TYPE, json_path_str(b->json, "type"), ENTRY_FIELD_START,
+		(json_int_t)b->start_s, ENTRY_FIELD_STOP, (json_int_t)b->stop_s,
+		ENTRY_FIELD_TIMELINE, (json_int_t)b->timeline, ENTRY_FIELD_BYTES,
+		(json_int_t)b->bytes, ENTRY_FIELD_STORED_BYTES,
+		json_path_int(b->json, "info.repository.delta"), ENTRY_FIELD_DAMAGED, b->damaged);
 }
 
 /* For the web page, newest first. */
@@ -120,7 +121,7 @@ static json_t *newest_backups(const struct repo *r)
 		if (b.json != NULL && count++ < NEWEST_MAX)
 			json_array_append_new(newest, describe(&b));
 	}
-	return json_pack("{s:I,s:o}", "count", count, "newest", newest);
+	return json_pack("{s:I,s:o}", MAINTAIN_FIELD_COUNT, count, MAINTAIN_FIELD_NEWEST, newest);
 }
 
 static void survey_primary(struct job *j)
@@ -134,7 +135,8 @@ static void survey_primary(struct job *j)
 	stanza_need(j, &r);
 	timelines_archive_own(&r);
 	/* A gap at the end of the archive shows only when a later segment has arrived. */
-	if (json_is_true(json_path(j->request, "options.flush")))
+	if (json_is_true(
+		    json_path(j->request, FIELD_IN(STEP_REQUEST_OPTIONS, MAINTAIN_OPTION_FLUSH))))
 		archive_flush(&r);
 	settings_save(&r);
 	lineage_own(&r, &l);
@@ -148,12 +150,12 @@ static void survey_primary(struct job *j)
 			     close_gaps(j, &r, &l,
 				     (struct wal_place){ last.timeline, last.stop_lsn })) &&
 		     plan_new_tablespace(&r, last.label) == NULL;
-	respond_with(j, "label", json_string(stanza_newest_label(&r).s));
+	respond_with(j, MAINTAIN_FIELD_LABEL, json_string(stanza_newest_label(&r).s));
 	if (last.damaged)
-		respond_with(j, "damaged", repo_damaged_files(&r, last.label));
-	respond_with(j, "backups", newest_backups(&r));
-	respond_with(j, "last", json_integer(last.stop_s));
-	respond_with(j, "last_start",
+		respond_with(j, MAINTAIN_FIELD_DAMAGED, repo_damaged_files(&r, last.label));
+	respond_with(j, MAINTAIN_FIELD_BACKUPS, newest_backups(&r));
+	respond_with(j, MAINTAIN_FIELD_LAST, json_integer(last.stop_s));
+	respond_with(j, MAINTAIN_FIELD_LAST_START,
 		json_integer(whole && !dates_show_wrong_future(&r) ? last.start_s : 0));
 }
 
@@ -161,17 +163,18 @@ void step_maintain(struct job *j)
 {
 	struct repo r;
 	int64_t last_s = 0;
-	if (json_is_true(json_object_get(j->request, "primary"))) {
+	if (json_is_true(json_object_get(j->request, BACKUP_REQUEST_PRIMARY))) {
 		survey_primary(j);
 		return;
 	}
-	repo_open(j, "own", request_text(j, "system_id"), 0, &r);
+	repo_open(j, BACKUP_REQUEST_OWN, request_text(j, BACKUP_REQUEST_SYSTEM_ID), 0, &r);
 	for (size_t i = 0; i < repo_backup_count(&r); i++)
 		last_s = repo_backup(&r, i).stop_s > last_s ? repo_backup(&r, i).stop_s : last_s;
 	note_unknown_timelines(&r);
-	if (json_path_str(j->request, "options.upstream") != NULL)
+	if (json_path_str(j->request, FIELD_IN(STEP_REQUEST_OPTIONS, MAINTAIN_OPTION_UPSTREAM)) !=
+		NULL)
 		leader_note_demotion(&r);
-	respond_with(j, "last", json_integer(last_s));
+	respond_with(j, MAINTAIN_FIELD_LAST, json_integer(last_s));
 }
 
 static void copy_files(const struct repo *r, const char *type, int64_t changed_since_s)
@@ -183,7 +186,7 @@ static void copy_files(const struct repo *r, const char *type, int64_t changed_s
 	struct path kind = path_of("--type=%s", type);
 	struct path wait = path_of("--archive-timeout=%lld", (long long)wait_s);
 	stage_begin_reading("copying files", bytes);
-	repo_run_online(r, request_number(r->j, "timeout"), "backup",
+	repo_run_online(r, request_number(r->j, BACKUP_REQUEST_TIMEOUT_S), "backup",
 		(const char *[]){ kind.s, wait_s != 0 ? wait.s : NULL, NULL });
 	stage_begin("finishing");
 }
@@ -203,19 +206,19 @@ static bool move_future_aside(const struct repo *r)
 		     "run pgregentctl backup set-aside if it is right",
 			json_path_or_empty(last, "label"));
 	for (size_t i = 0; i < json_array_size(paths); i++) {
-		gate_need_leader(r->j, request_number(r->j, "timeline"));
+		gate_need_leader(r->j, request_number(r->j, BACKUP_REQUEST_TIMELINE));
 		aside_move(r, aside.s, json_string_value(json_array_get(paths, i)));
 	}
 	if (json_array_size(paths) > 0)
-		json_object_set_new(
-			r->j->response, "future_moved_to", text_json(aside_shown(r->j, aside.s).s));
+		json_object_set_new(r->j->response, BACKUP_FIELD_FUTURE_MOVED_TO,
+			text_json(aside_shown(r->j, aside.s).s));
 	return true;
 }
 
 void step_backup(struct job *j)
 {
 	static struct lineage l; /* large */
-	const char *type = request_text(j, "options.type");
+	const char *type = request_text(j, FIELD_IN(STEP_REQUEST_OPTIONS, BACKUP_OPTION_TYPE));
 	struct repo r;
 	check_settings(j);
 	stanza_need(j, &r);
@@ -225,8 +228,10 @@ void step_backup(struct job *j)
 		type = "full";
 	struct backup full = plan_backup(&r, &l, NULL, true);
 	if (type[0] == '\0')
-		type = full.json == NULL ||
-				       full.start_s <= request_number(j, "options.full_if_before")
+		type = full.json == NULL || full.start_s <=
+						    request_number(j,
+							    FIELD_IN(STEP_REQUEST_OPTIONS,
+								    BACKUP_OPTION_FULL_IF_BEFORE))
 			       ? "full"
 			       : "diff";
 	/* pgBackRest would base the new backup on files that are gone. */
@@ -238,9 +243,9 @@ void step_backup(struct job *j)
 	struct backup b = repo_backup(&r, repo_backup_count(&r) - 1);
 	if (b.json == NULL)
 		fail("pgbackrest info does not show the new backup");
-	respond_with(j, "backup", describe(&b));
+	respond_with(j, BACKUP_FIELD_BACKUP, describe(&b));
 	if (b.damaged)
-		respond_with(j, "damaged_files", repo_damaged_files(&r, b.label));
+		respond_with(j, BACKUP_FIELD_DAMAGED_FILES, repo_damaged_files(&r, b.label));
 }
 
 /* A span begins with a backup, and ends with the archive or before a missing segment. */
@@ -268,14 +273,15 @@ static void add_spans(const struct repo *r, const struct lineage *l, int64_t unt
 		struct path name = broken ? lineage_segment_name(r, l, gap.lsn - r->segment_size)
 					  : segment_name(r, l->timeline, last.lsn);
 		json_array_insert_new(spans, added++,
-			json_pack("{s:b,s:b,s:b,s:I,s:I,s:I,s:s}", "damaged", b.damaged, "replaced",
-				until_s != 0, "before_gap", broken, "timeline",
-				(json_int_t)l->timeline, "from", (json_int_t)from_s, "to",
-				(json_int_t)(to_s > from_s ? to_s : from_s), "last_segment",
-				name.s));
+			json_pack("{s:b,s:b,s:b,s:I,s:I,s:I,s:s}", SPAN_FIELD_DAMAGED, b.damaged,
+				SPAN_FIELD_REPLACED, until_s != 0, SPAN_FIELD_BEFORE_GAP, broken,
+				SPAN_FIELD_TIMELINE, (json_int_t)l->timeline, SPAN_FIELD_FROM,
+				(json_int_t)from_s, SPAN_FIELD_TO,
+				(json_int_t)(to_s > from_s ? to_s : from_s),
+				SPAN_FIELD_LAST_SEGMENT, name.s));
 	}
 	if (gap.timeline != 0)
-		json_object_set_new(r->j->response, "missing",
+		json_object_set_new(r->j->response, BACKUP_FIELD_MISSING,
 			json_string(segment_name(r, gap.timeline, gap.lsn).s));
 }
 
@@ -286,14 +292,14 @@ static json_t *spans_without(json_t *spans, int64_t from_s, int64_t to_s)
 	size_t i;
 	json_array_foreach(spans, i, span)
 	{
-		int64_t first_s = json_path_int(span, "from");
-		int64_t last_s = json_path_int(span, "to");
+		int64_t first_s = json_path_int(span, SPAN_FIELD_FROM);
+		int64_t last_s = json_path_int(span, SPAN_FIELD_TO);
 		const int64_t parts[2][2] = { { first_s, last_s < from_s ? last_s : from_s },
 			{ first_s > to_s ? first_s : to_s, last_s } };
 		for (unsigned k = 0; k < 2; k++) {
 			json_t *part = parts[k][0] <= parts[k][1] ? json_copy(span) : NULL;
-			json_object_set_new(part, "from", json_integer(parts[k][0]));
-			json_object_set_new(part, "to", json_integer(parts[k][1]));
+			json_object_set_new(part, SPAN_FIELD_FROM, json_integer(parts[k][0]));
+			json_object_set_new(part, SPAN_FIELD_TO, json_integer(parts[k][1]));
 			json_array_append_new(rest, part);
 		}
 	}
@@ -323,7 +329,7 @@ static json_t *describe_listed(const struct repo *r, size_t index)
 	struct backup b = repo_backup(r, index);
 	json_t *row = describe(&b);
 	if (repo_backup_count(r) - index <= EXAMINED_MAX && !soundness_has_files(r, &b))
-		json_object_set_new(row, "incomplete", json_true());
+		json_object_set_new(row, ENTRY_FIELD_INCOMPLETE, json_true());
 	return row;
 }
 
@@ -331,29 +337,30 @@ static void respond_unreadable(struct job *j, struct repo *r)
 {
 	json_t *names = json_array(), *entry;
 	const char *name;
-	respond_with(j, "unread_segments", json_integer((json_int_t)soundness_read_wal(r)));
+	respond_with(
+		j, LIST_FIELD_UNREAD_SEGMENTS, json_integer((json_int_t)soundness_read_wal(r)));
 	json_object_foreach(r->unreadable, name, entry)
 	{
 		json_array_insert_new(names, 0, json_string(name));
 	}
-	respond_with(j, "unreadable_segments", names);
+	respond_with(j, LIST_FIELD_UNREADABLE_SEGMENTS, names);
 }
 
 /* A site that was never promoted has no stanza, and that is no fault. */
 static bool open_for_list(struct job *j, struct repo *out)
 {
-	if (!json_is_true(json_object_get(j->request, "standby_cluster"))) {
+	if (!json_is_true(json_object_get(j->request, BACKUP_REQUEST_STANDBY_CLUSTER))) {
 		repo_need(j, out);
 		return true;
 	}
-	respond_with(j, "standby_cluster", json_true());
-	if (repo_open(j, "own", request_text(j, "system_id"), 0, out))
+	respond_with(j, LIST_FIELD_STANDBY_CLUSTER, json_true());
+	if (repo_open(j, BACKUP_REQUEST_OWN, request_text(j, BACKUP_REQUEST_SYSTEM_ID), 0, out))
 		return true;
-	if (request_text(j, "remembered.place")[0] != '\0')
+	if (request_text(j, BACKUP_REQUEST_KNOWN_PLACE)[0] != '\0')
 		repo_need(j, out);
-	respond_with(j, "stanza", json_string(out->stanza));
-	respond_with(j, "backups", json_array());
-	respond_with(j, "recoverable", json_array());
+	respond_with(j, LIST_FIELD_STANZA, json_string(out->stanza));
+	respond_with(j, LIST_FIELD_BACKUPS, json_array());
+	respond_with(j, LIST_FIELD_RECOVERABLE, json_array());
 	return false;
 }
 
@@ -365,11 +372,11 @@ void step_list(struct job *j)
 	size_t others = 0, omitted = 0;
 	if (!open_for_list(j, &r))
 		return;
-	if (json_is_true(json_object_get(j->request, "primary"))) {
+	if (json_is_true(json_object_get(j->request, BACKUP_REQUEST_PRIMARY))) {
 		lineage_own(&r, &l);
 		find_foreign(j, &r, &l);
 	} else if (r.false_from[0] != '\0') {
-		respond_with(j, "false_segment", json_string(r.false_from));
+		respond_with(j, BACKUP_FIELD_FALSE_SEGMENT, json_string(r.false_from));
 	}
 	respond_unreadable(j, &r);
 	for (size_t i = 0; i < repo_backup_count(&r); i++) {
@@ -385,15 +392,15 @@ void step_list(struct job *j)
 		struct backup b = repo_backup(&r, i);
 		if (!b.damaged)
 			continue;
-		respond_with(j, "last_damaged",
-			json_pack("{s:s,s:o}", "label", b.label, "files",
+		respond_with(j, LIST_FIELD_LAST_DAMAGED,
+			json_pack("{s:s,s:o}", ENTRY_FIELD_LABEL, b.label, LIST_FIELD_DAMAGED_FILES,
 				repo_damaged_files(&r, b.label)));
 		break;
 	}
-	respond_with(j, "verification", record_read(&r));
-	respond_with(j, "stanza", json_string(r.stanza));
-	respond_with(j, "backups", backups);
-	respond_with(j, "recoverable", recoverable_spans(&r));
-	respond_with(j, "older_backups", json_integer((json_int_t)omitted));
-	respond_with(j, "backups_of_other_versions", json_integer((json_int_t)others));
+	respond_with(j, LIST_FIELD_VERIFICATION, record_read(&r));
+	respond_with(j, LIST_FIELD_STANZA, json_string(r.stanza));
+	respond_with(j, LIST_FIELD_BACKUPS, backups);
+	respond_with(j, LIST_FIELD_RECOVERABLE, recoverable_spans(&r));
+	respond_with(j, LIST_FIELD_OLDER_BACKUPS, json_integer((json_int_t)omitted));
+	respond_with(j, LIST_FIELD_OTHER_VERSIONS, json_integer((json_int_t)others));
 }

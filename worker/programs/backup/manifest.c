@@ -41,7 +41,7 @@ struct other_databases manifest_other_databases(
 	struct other_databases others = { .oids = json_object() };
 	struct path file = path_of("backup/%s/%s/backup.manifest", r->stanza, label);
 	const char *section = "";
-	if (!repo_try(r, request_number(r->j, "timeout"),
+	if (!repo_try(r, request_number(r->j, BACKUP_REQUEST_TIMEOUT_S),
 		    (const char *[]){ "repo-get", file.s, NULL }, &text))
 		repo_failed("repo-get", &text);
 	for (char *rest = text.data, *line; (line = strsep(&rest, "\n")) != NULL;) {

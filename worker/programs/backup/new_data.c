@@ -16,9 +16,9 @@ void step_clone(struct job *j)
 	struct repo repo;
 	repo_need(j, &repo);
 	plan_make(&repo, &plan);
-	if (plan.timeline != request_number(j, "timeline"))
+	if (plan.timeline != request_number(j, BACKUP_REQUEST_TIMELINE))
 		fail("the archive has no WAL of the leader's timeline %lld yet",
-			(long long)request_number(j, "timeline"));
+			(long long)request_number(j, BACKUP_REQUEST_TIMELINE));
 	if (json_object_size(repo_tablespaces(&repo, plan.backup)) > 0)
 		fail("backup %s has tablespaces, which only pg_basebackup maps to this member",
 			plan.backup);
@@ -98,7 +98,8 @@ void step_bootstrap(struct job *j)
 	struct path dir = path_of("%s/" OUTSIDE_PREFIX "new", j->data.s);
 	struct repo own, repo;
 	int major = postgres_major(j);
-	if (request_text(j, "own.config")[0] != '\0' && repo_open(j, "own", "", 0, &own))
+	if (request_text(j, BACKUP_REQUEST_OWN_CONFIG)[0] != '\0' &&
+		repo_open(j, BACKUP_REQUEST_OWN, "", 0, &own))
 		fail("the stanza \"%s\", into which the new cluster would archive, is in use: set "
 		     "another backup.stanza",
 			own.stanza);
@@ -108,7 +109,8 @@ void step_bootstrap(struct job *j)
 		     "postgresql.bin_dir has %d: name the programs of that version",
 			repo.stanza, repo.major, major);
 	struct backup b = plan_find(&repo, plan.backup);
-	json_auto_t *saved = request_number(j, "source.settings") != SETTINGS_OWN
+	json_auto_t *saved = request_number(j, FIELD_IN(BACKUP_REQUEST_SOURCE,
+						       SOURCE_FIELD_SETTINGS)) != SETTINGS_OWN
 				     ? settings_read(&repo, &b)
 				     : NULL;
 	copies_fetch(&repo, plan.backup, dir.s, NULL, NULL, 0);
@@ -125,7 +127,7 @@ void step_bootstrap(struct job *j)
 			forget_archive(path_of("%s/%s", dir.s, json_string_value(name)).s);
 	}
 	move_up(dir.s, j->data.s);
-	json_array_foreach(json_object_get(j->response, "warnings"), i, name)
+	json_array_foreach(json_object_get(j->response, INSPECT_FIELD_WARNINGS), i, name)
 	{
 		printf("warning: %s\n", json_string_value(name));
 	}

@@ -21,9 +21,9 @@ static bool opens(const struct job *j, const char *config, const char *stanza, i
 void passphrase_choose(struct job *j, const char *which, int64_t seconds)
 {
 	json_t *repository = json_path(j->request, which);
-	const char *typed = json_path_str(repository, "config");
-	const char *misread = json_path_str(repository, "misread_config");
-	const char *stanza = json_path_str(repository, "stanza");
+	const char *typed = json_path_str(repository, REPO_FIELD_CONFIG);
+	const char *misread = json_path_str(repository, REPO_FIELD_MISREAD_CONFIG);
+	const char *stanza = json_path_str(repository, REPO_FIELD_STANZA);
 	if (typed == NULL || misread == NULL || stanza == NULL)
 		return;
 	struct path link = path_of("%s" BACKUP_OPENS_SUFFIX, typed), chosen = { "" };
@@ -37,5 +37,5 @@ void passphrase_choose(struct job *j, const char *which, int64_t seconds)
 		int ignored = symlink(chosen.s, link.s);
 		(void)ignored;
 	}
-	json_object_set_new(repository, "config", json_string(chosen.s));
+	json_object_set_new(repository, REPO_FIELD_CONFIG, json_string(chosen.s));
 }

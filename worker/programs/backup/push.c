@@ -22,9 +22,9 @@
  * share is gone. That is checked for each file, because the worker reads the repository rarely. */
 static void check_directory(const struct job *j)
 {
-	const char *top = request_text(j, "directory"),
-		   *label = request_text(j, "remembered.backup");
-	struct path dir = path_of("%s/backup/%s", top, request_text(j, "own.stanza"));
+	const char *top = request_text(j, BACKUP_REQUEST_DIRECTORY),
+		   *label = request_text(j, BACKUP_REQUEST_KNOWN_BACKUP);
+	struct path dir = path_of("%s/backup/%s", top, request_text(j, BACKUP_REQUEST_OWN_STANZA));
 	if (top[0] == '\0' || label[0] == '\0' || files_exist(path_of("%s/%s", dir.s, label).s))
 		return;
 	json_auto_t *names = files_list(dir.s);
@@ -33,7 +33,7 @@ static void check_directory(const struct job *j)
 		if (strspn(name, "0123456789") == 8 && strcmp(name, label) > 0)
 			return;
 	}
-	fail("%s lacks the last backup, %s", request_text(j, "place"), label);
+	fail("%s lacks the last backup, %s", request_text(j, BACKUP_REQUEST_PLACE), label);
 }
 
 /* The archive keeps the version of a segment that it gets first. If the segment's timeline has
@@ -53,8 +53,8 @@ static bool give_up(const struct job *j, const struct wal_file *f)
 static bool get_text(const struct repo *r, const char *name, struct buf *out)
 {
 	AUTO(buf) output = BUF_INIT(OUTPUT_MAX);
-	struct path file =
-		path_of("%s/fetched-%d", request_text(r->j, "runtime_dir"), (int)getpid());
+	struct path file = path_of(
+		"%s/fetched-%d", request_text(r->j, STEP_REQUEST_RUNTIME_DIR), (int)getpid());
 	const char *const args[] = { "archive-get", "--no-archive-async", name, file.s, NULL };
 	bool found = repo_try(r, ASK_S, args, &output) && files_read(file.s, out);
 	unlink(file.s);
@@ -66,8 +66,9 @@ static bool get_text(const struct repo *r, const char *name, struct buf *out)
 static void learn_successor(const struct repo *r, int64_t wrote, struct gate *g)
 {
 	AUTO(buf) text = BUF_INIT(HISTORY_FILE_MAX);
-	bool informed = g->history.role != ARCHIVE_NO_PRIMARY &&
-			duty_supervised(path_of("%s/lock", request_text(r->j, "runtime_dir")).s);
+	bool informed =
+		g->history.role != ARCHIVE_NO_PRIMARY &&
+		duty_supervised(path_of("%s/lock", request_text(r->j, STEP_REQUEST_RUNTIME_DIR)).s);
 	if (informed || wrote == 0 || !get_text(r, LEADER_NOTE_FILE, &text))
 		return;
 	json_auto_t *note = json_read(buf_str(&text), text.len, NULL);
@@ -111,7 +112,7 @@ static enum push_verdict await_verdict(const struct repo *r, const struct wal_fi
 void push_note_error(const struct job *j, const char *error)
 {
 	struct err err = ERR_INIT;
-	const char *dir = request_text(j, "runtime_dir");
+	const char *dir = request_text(j, STEP_REQUEST_RUNTIME_DIR);
 	json_auto_t *line = text_json(error);
 	if (error[0] == '\0')
 		unlink(path_of("%s/" BACKUP_PUSH_ERROR_FILE, dir).s);
@@ -124,8 +125,8 @@ void step_push(struct job *j, const char *file)
 {
 	AUTO(buf) output = BUF_INIT(OUTPUT_MAX);
 	struct repo r = { .j = j,
-		.config = request_text(j, "own.config"),
-		.stanza = request_text(j, "own.stanza") };
+		.config = request_text(j, BACKUP_REQUEST_OWN_CONFIG),
+		.stanza = request_text(j, BACKUP_REQUEST_OWN_STANZA) };
 	const char *slash = strrchr(file, '/');
 	struct stat st;
 	if (stat(file, &st) < 0)
@@ -148,7 +149,8 @@ void step_push(struct job *j, const char *file)
 	check_directory(j);
 	/* An asynchronous push needs the same lock as stanza-create and stanza-upgrade. If it loses
 	 * that lock, it waits for all of archive-timeout, and the first backup fails. */
-	bool alone = verdict == PUSH_ALONE || json_is_true(json_path(j->request, "stanza_pending"));
+	bool alone = verdict == PUSH_ALONE ||
+		     json_is_true(json_path(j->request, BACKUP_REQUEST_STANZA_PENDING));
 	const char *const args[] = { "archive-push", file, alone ? "--no-archive-async" : NULL,
 		NULL };
 	if (repo_try_warned(&r, 0, args, &output))

@@ -32,8 +32,10 @@ struct capacity {
 struct path postgres_program(const struct job *j)
 {
 	struct path program = { "" };
-	if (!program_find(NULL, request_text(j, "postgres"), program.s, sizeof(program.s)))
-		fail("could not find %s: check postgresql.bin_dir", request_text(j, "postgres"));
+	if (!program_find(
+		    NULL, request_text(j, BACKUP_REQUEST_POSTGRES), program.s, sizeof(program.s)))
+		fail("could not find %s: check postgresql.bin_dir",
+			request_text(j, BACKUP_REQUEST_POSTGRES));
 	return program;
 }
 
@@ -128,7 +130,8 @@ static bool capacity_raise(struct capacity *c, const char *dir)
 
 static long configured(const struct job *j, const char *name)
 {
-	return strtol(request_text(j, path_of("settings.%s", name).s), NULL, 10);
+	return strtol(request_text(j, path_of(FIELD_IN(BACKUP_REQUEST_SETTINGS, "%s"), name).s),
+		NULL, 10);
 }
 
 static struct capacity capacity_of(const struct job *j, const char *dir)
@@ -174,7 +177,7 @@ static void add_settings(const struct job *j, int major, struct arguments *a)
 	add(a, "--external_pid_file=%s/external.pid", j->sockets.s);
 	if (major < 15)
 		add(a, "--stats_temp_directory=pg_stat_tmp");
-	json_object_foreach(json_object_get(j->request, "settings"), name, value)
+	json_object_foreach(json_object_get(j->request, BACKUP_REQUEST_SETTINGS), name, value)
 	{
 		add(a, "--%s=%s", name, json_string_value(value));
 	}
@@ -296,7 +299,7 @@ static bool recover(
 	bool opened;
 	prepare_files(j, p->dir);
 	files_write(path_of("%s/recovery.signal", p->dir).s, "");
-	time_limit(request_number(j, "timeout"), "WAL replay");
+	time_limit(request_number(j, BACKUP_REQUEST_TIMEOUT_S), "WAL replay");
 	struct child server = start(j, p->dir, p, c, file);
 	stage_begin_replay(file, p->repo->segment_size, target_lsn(p));
 	while ((opened = !child_wait(&server, 0)) && !replay_is_open(p->dir)) {

@@ -16,7 +16,8 @@ struct path repo_program(const struct job *j)
 {
 	struct path program = { "" };
 	struct err err = ERR_INIT;
-	if (backup_find_program(json_path_text(j->request, "program"), program.s, &err) != ERR_OK)
+	if (backup_find_program(
+		    json_path_text(j->request, BACKUP_REQUEST_PROGRAM), program.s, &err) != ERR_OK)
 		fail("%s", err.text);
 	return program;
 }
@@ -74,11 +75,12 @@ void repo_run_online(
 	const struct repo *r, int64_t seconds, const char *command, const char *const *more)
 {
 	const struct job *j = r->j;
-	sql_export(json_object_get(j->request, "local"));
+	sql_export(json_object_get(j->request, STEP_REQUEST_LOCAL));
 	/* pgBackRest's session is idle for as long as it copies files. */
 	sql_export_options(data_major(j->data.s), "");
-	const char *const first[] = { command, "--pg1-port", request_text(j, "local.port"),
-		"--pg1-database", request_text(j, "local.dbname") };
+	const char *const first[] = { command, "--pg1-port",
+		request_text(j, FIELD_IN(STEP_REQUEST_LOCAL, "port")), "--pg1-database",
+		request_text(j, FIELD_IN(STEP_REQUEST_LOCAL, "dbname")) };
 	AUTO_FREE const char **args = process_arguments(
 		first, ARRAY_LEN(first), more != NULL ? more : (const char *[]){ NULL });
 	repo_run(r, seconds, args);
@@ -206,8 +208,8 @@ bool repo_select(const struct repo *r, const char *system_id, struct repo *out)
 void repo_name(const struct job *j, const char *which, struct repo *out)
 {
 	*out = (struct repo){ .j = j,
-		.config = request_text(j, path_of("%s.config", which).s),
-		.stanza = request_text(j, path_of("%s.stanza", which).s) };
+		.config = request_text(j, path_of(FIELD_IN("%s", REPO_FIELD_CONFIG), which).s),
+		.stanza = request_text(j, path_of(FIELD_IN("%s", REPO_FIELD_STANZA), which).s) };
 	if (out->config[0] == '\0')
 		fail("the configuration of this member has no section backup");
 }
@@ -218,19 +220,19 @@ bool repo_open(
 	repo_name(j, which, out);
 	repo_read(out, system_id, major);
 	AUTO(gate) g = gate_read(j, out->system_id);
-	if (str_eq(which, "own"))
+	if (str_eq(which, BACKUP_REQUEST_OWN))
 		snprintf(out->false_from, sizeof(out->false_from), "%s", g.history.false_from);
 	return out->db_count > 0;
 }
 
 void repo_need(const struct job *j, struct repo *out)
 {
-	if (request_text(j, "system_id")[0] == '\0')
+	if (request_text(j, BACKUP_REQUEST_SYSTEM_ID)[0] == '\0')
 		fail("the cluster is not initialized: for a new cluster from a repository, set "
 		     "backup.bootstrap_from");
-	if (repo_open(j, "own", request_text(j, "system_id"), 0, out))
+	if (repo_open(j, BACKUP_REQUEST_OWN, request_text(j, BACKUP_REQUEST_SYSTEM_ID), 0, out))
 		return;
-	if (json_is_true(json_object_get(j->request, "primary")) &&
+	if (json_is_true(json_object_get(j->request, BACKUP_REQUEST_PRIMARY)) &&
 		json_array_size(json_object_get(out->info, "db")) == 0 &&
 		stanza_loss(out).s[0] != '\0')
 		fail(REPOSITORY_LOST, stanza_loss(out).s);

@@ -174,13 +174,15 @@ void restore_step_check(struct job *j)
 		respond_position(j, need_old_data_to_lead(j, &r));
 		return;
 	}
-	if (json_is_true(json_path(j->request, "options." RESTORE_OPTION_POSITION))) {
+	if (json_is_true(json_path(
+		    j->request, FIELD_IN(STEP_REQUEST_OPTIONS, RESTORE_OPTION_POSITION)))) {
 		respond_position(j, data_control(j->data.s));
 		return;
 	}
 	close(step_lock(j, "expire"));
 	repo_need(j, &repo);
-	if (json_is_true(json_path(j->request, "options." RESTORE_OPTION_FLUSH))) {
+	if (json_is_true(
+		    json_path(j->request, FIELD_IN(STEP_REQUEST_OPTIONS, RESTORE_OPTION_FLUSH)))) {
 		archive_flush(&repo);
 		return;
 	}
@@ -224,8 +226,8 @@ static struct path setting_after_copy(const struct repo *repo, const struct rest
 {
 	struct restore plan = *r;
 	if (str_eq(r->target, "latest") && !r->timeline_fixed &&
-		json_is_true(json_object_get(repo->j->request, "primary")) &&
-		request_number(repo->j, "timeline") == r->timeline) {
+		json_is_true(json_object_get(repo->j->request, BACKUP_REQUEST_PRIMARY)) &&
+		request_number(repo->j, BACKUP_REQUEST_TIMELINE) == r->timeline) {
 		uint64_t from =
 			r->replay_to != 0 ? r->replay_to : plan_find(repo, r->backup).stop_lsn;
 		uint64_t last = repo_last_segment(repo, r->timeline).lsn;
@@ -304,7 +306,8 @@ static void unqueue_foreign_wal(const char *dir, int64_t timeline)
 /* A new timeline gets an ID above all that the DCS and the archive know (X80). */
 static int64_t highest_taken(const struct repo *r)
 {
-	int64_t taken = request_number(r->j, "taken_timeline"), highest = timelines_highest(r);
+	int64_t taken = request_number(r->j, BACKUP_REQUEST_TAKEN_TIMELINE),
+		highest = timelines_highest(r);
 	return highest > taken ? highest : taken;
 }
 
@@ -343,7 +346,7 @@ static bool loses_nothing(const struct job *j, const struct replay *p)
 	struct pg_control old = data_control(j->data.s);
 	return p->more_wal != NULL && old.valid && old.state == PG_DB_SHUTDOWNED &&
 	       old.checkpoint_tli == p->timeline &&
-	       request_number(j, "taken_timeline") <= p->timeline;
+	       request_number(j, BACKUP_REQUEST_TAKEN_TIMELINE) <= p->timeline;
 }
 
 /* The target latest includes what was written during the preparation, archived or not. */

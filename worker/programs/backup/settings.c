@@ -30,7 +30,7 @@ static json_t *read_json(const char *dir, const char *name)
 
 static json_t *own_description(const struct job *j)
 {
-	return read_json(request_text(j, "runtime_dir"), "settings.json");
+	return read_json(request_text(j, STEP_REQUEST_RUNTIME_DIR), OWN_SETTINGS_FILE);
 }
 
 /* JSON takes only UTF-8. A file in another encoding is stored exactly in "files_base64", and as
@@ -77,7 +77,8 @@ static void add_authority(const struct repo *r, const char *state_dir, json_t *d
 
 static const char *push(const struct repo *r, const json_t *doc, struct buf *output)
 {
-	struct path file = path_of("%s/" SAVED_SETTINGS_FILE, request_text(r->j, "runtime_dir"));
+	struct path file =
+		path_of("%s/" SAVED_SETTINGS_FILE, request_text(r->j, STEP_REQUEST_RUNTIME_DIR));
 	AUTO_FREE char *text = json_compact(doc);
 	if (text == NULL || strlen(text) > OUTPUT_MAX - 16)
 		return "they are larger than 1 MB";
@@ -92,19 +93,20 @@ void settings_save(const struct repo *r)
 {
 	AUTO(buf) output = BUF_INIT(OUTPUT_MAX);
 	json_auto_t *doc = own_description(r->j);
-	const char *config_dir = json_path_str(doc, "config_dir");
+	const char *config_dir = json_path_str(doc, OWN_SETTINGS_FIELD_CONFIG_DIR);
 	const char *error = "could not read settings.json in the runtime directory";
 	if (config_dir != NULL) {
 		json_object_set_new(doc, "saved", json_integer(clock_wall_us() / 1000000));
-		if (json_path_text(doc, "state_dir") != NULL)
-			add_authority(r, json_path_text(doc, "state_dir"), doc);
+		if (json_path_text(doc, OWN_SETTINGS_FIELD_STATE_DIR) != NULL)
+			add_authority(r, json_path_text(doc, OWN_SETTINGS_FIELD_STATE_DIR), doc);
 		error = add_files(doc, r->j->data.s, config_dir)
 				? push(r, doc, &output)
 				: "a configuration file of PostgreSQL is unreadable, or larger "
 				  "than 1 MB";
 	}
 	if (error != NULL)
-		json_object_set_new(r->j->response, "settings_error", text_json(error));
+		json_object_set_new(
+			r->j->response, MAINTAIN_FIELD_SETTINGS_ERROR, text_json(error));
 }
 
 /* An error must not pass for a missing file, or the settings would be those of the backup. */
@@ -135,7 +137,7 @@ json_t *settings_read(const struct repo *r, const struct backup *b)
 /* The request has the settings of bootstrap.dcs, and WAL may need the original's libraries. */
 static void replay_with(const struct job *j, const json_t *dynamic, const json_t *own)
 {
-	json_t *settings = json_object_get(j->request, "settings"), *value;
+	json_t *settings = json_object_get(j->request, BACKUP_REQUEST_SETTINGS), *value;
 	const char *name;
 	json_object_foreach(json_path(dynamic, "postgresql.parameters"), name, value)
 	{
@@ -152,7 +154,8 @@ static void replay_with(const struct job *j, const json_t *dynamic, const json_t
 
 json_t *settings_choose(const struct repo *r, const json_t *saved, const char *dir)
 {
-	enum settings_choice choice = (enum settings_choice)request_number(r->j, "source.settings");
+	enum settings_choice choice = (enum settings_choice)request_number(
+		r->j, FIELD_IN(BACKUP_REQUEST_SOURCE, SOURCE_FIELD_SETTINGS));
 	if (choice == SETTINGS_OWN)
 		return NULL;
 	json_auto_t *own = own_description(r->j), *omitted = json_array();

@@ -138,7 +138,8 @@ static json_t *load_read(const struct repo *r)
 {
 	AUTO(buf) text = BUF_INIT(READ_FILE_MAX);
 	struct err err = ERR_INIT;
-	return runfile_read(request_text(r->j, "runtime_dir"), READ_FILE, &text, &err) == ERR_OK
+	return runfile_read(request_text(r->j, STEP_REQUEST_RUNTIME_DIR), READ_FILE, &text, &err) ==
+			       ERR_OK
 		       ? json_read(buf_str(&text), text.len, NULL)
 		       : NULL;
 }
@@ -149,8 +150,8 @@ static void save_read(const struct repo *r, const json_t *read)
 	AUTO_FREE char *text = json_compact(read);
 	struct err err = ERR_INIT;
 	if (text != NULL && strlen(text) < READ_FILE_MAX &&
-		runfile_write(request_text(r->j, "runtime_dir"), READ_FILE, text, strlen(text),
-			&err) != ERR_OK)
+		runfile_write(request_text(r->j, STEP_REQUEST_RUNTIME_DIR), READ_FILE, text,
+			strlen(text), &err) != ERR_OK)
 		fprintf(stderr, "pgregent-backup: could not write " READ_FILE ": %s\n", err.text);
 }
 

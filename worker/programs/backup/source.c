@@ -40,7 +40,7 @@ static size_t position_of_target(const struct repo *r, const char *target)
 static void open_at(const struct repo *newest, size_t position, struct repo *out)
 {
 	const json_t *system = json_array_get(json_object_get(newest->info, "db"), position);
-	if (!repo_open(newest->j, "source", repo_system_id(system).s, 0, out))
+	if (!repo_open(newest->j, BACKUP_REQUEST_SOURCE, repo_system_id(system).s, 0, out))
 		fail("the stanza \"%s\" has changed while it was read", newest->stanza);
 }
 
@@ -71,14 +71,15 @@ static bool has_backup(const struct repo *r)
 
 static void open_source(struct job *j, struct repo *out)
 {
-	int asked = (int)request_number(j, "source.version");
+	int asked = (int)request_number(j, FIELD_IN(BACKUP_REQUEST_SOURCE, SOURCE_FIELD_VERSION));
 	struct repo newest;
-	if (!repo_open(j, "source", "", 0, &newest))
+	if (!repo_open(j, BACKUP_REQUEST_SOURCE, "", 0, &newest))
 		fail("the repository has no stanza \"%s\": pgbackrest info lists its stanzas",
 			newest.stanza);
 	if (asked == 0)
-		open_for_target(&newest, request_text(j, "source.target"), out);
-	else if (!repo_open(j, "source", "", asked, out))
+		open_for_target(&newest,
+			request_text(j, FIELD_IN(BACKUP_REQUEST_SOURCE, SOURCE_FIELD_TARGET)), out);
+	else if (!repo_open(j, BACKUP_REQUEST_SOURCE, "", asked, out))
 		fail("the stanza \"%s\" has nothing of PostgreSQL %d; its newest data is of %d",
 			newest.stanza, asked, newest.major);
 	if (!has_backup(out))
@@ -95,8 +96,10 @@ static void open_source(struct job *j, struct repo *out)
 
 void source_plan(struct job *j, struct repo *out, struct restore *plan)
 {
-	*plan = (struct restore){ .timeline = request_number(j, "source.timeline") };
-	if (!str_copy(plan->target, sizeof(plan->target), request_text(j, "source.target")))
+	*plan = (struct restore){ .timeline = request_number(j,
+					  FIELD_IN(BACKUP_REQUEST_SOURCE, SOURCE_FIELD_TIMELINE)) };
+	if (!str_copy(plan->target, sizeof(plan->target),
+		    request_text(j, FIELD_IN(BACKUP_REQUEST_SOURCE, SOURCE_FIELD_TARGET))))
 		fail("the target is too long");
 	plan->timeline_fixed = plan->timeline != 0;
 	open_source(j, out);
@@ -136,20 +139,20 @@ static void respond_later_stanza(struct job *j, const struct repo *r)
 		line += strlen(name.s);
 	}
 	if (!str_eq(last.s, r->stanza))
-		respond_with(j, "later_stanza", text_json(last.s));
+		respond_with(j, INSPECT_FIELD_LATER_STANZA, text_json(last.s));
 }
 
 void step_inspect(struct job *j)
 {
 	struct restore plan;
 	struct repo repo = { .j = j,
-		.config = request_text(j, "source.config"),
-		.stanza = request_text(j, "source.stanza") };
+		.config = request_text(j, FIELD_IN(BACKUP_REQUEST_SOURCE, REPO_FIELD_CONFIG)),
+		.stanza = request_text(j, FIELD_IN(BACKUP_REQUEST_SOURCE, REPO_FIELD_STANZA)) };
 	respond_later_stanza(j, &repo);
 	source_plan(j, &repo, &plan);
 	struct backup b = plan_find(&repo, plan.backup);
-	respond_with(j, "major", json_integer(repo.major));
-	respond_with(j, "backup", json_string(plan.backup));
-	respond_with(j, "archived", json_integer(last_archived_s(&repo)));
-	respond_with(j, "settings", settings_read(&repo, &b));
+	respond_with(j, INSPECT_FIELD_MAJOR, json_integer(repo.major));
+	respond_with(j, INSPECT_FIELD_BACKUP, json_string(plan.backup));
+	respond_with(j, INSPECT_FIELD_ARCHIVED, json_integer(last_archived_s(&repo)));
+	respond_with(j, INSPECT_FIELD_SETTINGS, settings_read(&repo, &b));
 }

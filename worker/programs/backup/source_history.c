@@ -120,9 +120,9 @@ void source_find_timeline(struct repo *r, const char *target)
 
 void source_warn(struct job *j, json_t *text)
 {
-	if (json_object_get(j->response, "warnings") == NULL)
-		respond_with(j, "warnings", json_array());
-	json_array_append_new(json_object_get(j->response, "warnings"), text);
+	if (json_object_get(j->response, INSPECT_FIELD_WARNINGS) == NULL)
+		respond_with(j, INSPECT_FIELD_WARNINGS, json_array());
+	json_array_append_new(json_object_get(j->response, INSPECT_FIELD_WARNINGS), text);
 }
 
 static void warn_of_note(struct job *j, const struct repo *r)
@@ -239,7 +239,7 @@ static bool compare_stanza(struct job *j, const struct repo *chosen, const char 
 		chosen->stanza, relation == BRANCH_CONTINUES ? "" : " lacks",
 		time_text(archived_s).s)
 					 .s);
-	json_object_set(json_map_at(j->response, "other_stanzas"), name, text);
+	json_object_set(json_map_at(j->response, INSPECT_FIELD_OTHER_STANZAS), name, text);
 	source_warn(j, text);
 	return true;
 }

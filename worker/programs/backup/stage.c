@@ -150,7 +150,7 @@ void stage_begin_replay(const char *log_file, uint32_t segment_size, uint64_t en
 
 void stage_open(const struct job *j, enum step_work work, pid_t job_pid)
 {
-	stage.dir = request_text(j, "runtime_dir");
+	stage.dir = request_text(j, STEP_REQUEST_RUNTIME_DIR);
 	stage.file = step_progress_file(work);
 	stage.report.job_pid = job_pid;
 	stage_begin("preparing");

@@ -32,9 +32,9 @@ struct path stanza_newest_label(const struct repo *r)
 
 struct path stanza_loss(const struct repo *r)
 {
-	const char *was = request_text(r->j, "remembered.place");
-	const char *label = request_text(r->j, "remembered.backup");
-	const char *place = request_text(r->j, "place");
+	const char *was = request_text(r->j, BACKUP_REQUEST_KNOWN_PLACE);
+	const char *label = request_text(r->j, BACKUP_REQUEST_KNOWN_BACKUP);
+	const char *place = request_text(r->j, BACKUP_REQUEST_PLACE);
 	if (was[0] == '\0' ||
 		(r->db_count > 0 && (label[0] == '\0' || dates_label_is_in_future(label) ||
 					    strcmp(stanza_newest_label(r).s, label) >= 0)))
@@ -48,13 +48,14 @@ struct path stanza_loss(const struct repo *r)
  * earlier attempt of the upgrade, if no primary has run since --back. */
 static void check_upgraded(const struct job *j, const struct repo *r)
 {
-	const char *own = request_text(j, "system_id");
+	const char *own = request_text(j, BACKUP_REQUEST_SYSTEM_ID);
 	struct repo old;
-	if (r->system_id[0] != '\0' && str_eq(r->system_id, request_text(j, "former_system_id")))
+	if (r->system_id[0] != '\0' &&
+		str_eq(r->system_id, request_text(j, BACKUP_REQUEST_FORMER_SYSTEM_ID)))
 		return;
 	if ((str_eq(own, j->u.new_system_id) || str_eq(own, j->u.old_system_id)) &&
 		(str_eq(r->system_id, j->u.new_system_id) ||
-			repo_open(j, "own", j->u.old_system_id, 0, &old)))
+			repo_open(j, BACKUP_REQUEST_OWN, j->u.old_system_id, 0, &old)))
 		return;
 	fail("the stanza \"%s\" belongs to the database system %s, and this is %s: set another "
 	     "backup.stanza",
@@ -63,7 +64,7 @@ static void check_upgraded(const struct job *j, const struct repo *r)
 
 static void make_current(struct job *j, struct repo *r)
 {
-	if (str_eq(r->system_id, request_text(j, "system_id")))
+	if (str_eq(r->system_id, request_text(j, BACKUP_REQUEST_SYSTEM_ID)))
 		return;
 	if (r->db_count > 0)
 		check_upgraded(j, r);
@@ -82,13 +83,13 @@ static json_t *list_part(const struct repo *r, const char *part, const char *pat
  * has removed old files. Such a stanza counts as missing, since nothing in it can be used. */
 static void open_stanza(struct job *j, struct repo *out)
 {
-	repo_name(j, "own", out);
-	if (request_text(j, "remembered.place")[0] != '\0') {
+	repo_name(j, BACKUP_REQUEST_OWN, out);
+	if (request_text(j, BACKUP_REQUEST_KNOWN_PLACE)[0] != '\0') {
 		json_auto_t *found = list_part(out, "archive", "^archive\\.info");
 		if (json_object_size(found) == 0)
 			return;
 	}
-	repo_open(j, "own", "", 0, out);
+	repo_open(j, BACKUP_REQUEST_OWN, "", 0, out);
 }
 
 /* pgBackRest creates a stanza only in empty directories. */
@@ -101,11 +102,11 @@ static void move_remains_aside(struct job *j, const struct repo *r, bool only_ch
 		json_auto_t *found = list_part(r, parts[i], "[^.]");
 		if (json_object_size(found) == 0)
 			continue;
-		if (request_text(j, "directory")[0] == '\0')
+		if (request_text(j, BACKUP_REQUEST_DIRECTORY)[0] == '\0')
 			fail("%s in the repository still has files: move or remove them with the "
 			     "tools of that storage, or set another backup.repository",
 				dir.s);
-		respond_with(j, "remains", text_json(aside_shown(j, aside.s).s));
+		respond_with(j, REPAIR_FIELD_REMAINS, text_json(aside_shown(j, aside.s).s));
 		if (!only_check)
 			aside_move(r, aside.s, dir.s);
 	}
@@ -118,7 +119,7 @@ void stanza_need(struct job *j, struct repo *out)
 	open_stanza(j, out);
 	struct path loss = stanza_loss(out);
 	if (loss.s[0] != '\0') {
-		respond_with(j, "lost", text_json(loss.s));
+		respond_with(j, BACKUP_FIELD_LOST, text_json(loss.s));
 		fail(REPOSITORY_LOST, loss.s);
 	}
 	make_current(j, out);
@@ -134,10 +135,11 @@ void step_new_repository(struct job *j)
 	if (loss.s[0] == '\0' && r.db_count > 0)
 		fail("%s is not lost, so nothing was changed. To use another repository, set "
 		     "backup.repository on all members first",
-			request_text(j, "place"));
-	respond_with(j, "place", text_json(request_text(j, "place")));
-	respond_with(j, "lost", text_json(loss.s));
-	bool only_check = json_is_true(json_path(j->request, "options.check"));
+			request_text(j, BACKUP_REQUEST_PLACE));
+	respond_with(j, REPAIR_FIELD_PLACE, text_json(request_text(j, BACKUP_REQUEST_PLACE)));
+	respond_with(j, BACKUP_FIELD_LOST, text_json(loss.s));
+	bool only_check = json_is_true(
+		json_path(j->request, FIELD_IN(STEP_REQUEST_OPTIONS, REPAIR_OPTION_CHECK)));
 	if (r.db_count == 0)
 		move_remains_aside(j, &r, only_check);
 	if (!only_check)

@@ -130,7 +130,7 @@ int64_t stop_archived_until(const struct repo *r, const struct lineage *l, struc
 	static struct lineage own; /* large */
 	int64_t missing_us = stop_first_unarchived_us(r, l, last);
 	own.count = 0;
-	if (request_number(r->j, "timeline") > l->timeline)
+	if (request_number(r->j, BACKUP_REQUEST_TIMELINE) > l->timeline)
 		lineage_own(r, &own);
 	for (unsigned i = 0; i < own.count; i++) {
 		int64_t us = own.rows[i].timeline == l->timeline

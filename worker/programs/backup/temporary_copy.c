@@ -55,8 +55,8 @@ static void publish(const char *state)
 	struct err err = ERR_INIT;
 	describe(COPY_STATE, json_string(state));
 	AUTO_FREE char *text = json_compact(copy.document);
-	if (text == NULL || runfile_write(request_text(copy.job, "runtime_dir"), COPY_PROGRESS_FILE,
-				    text, strlen(text), &err) != ERR_OK)
+	if (text == NULL || runfile_write(request_text(copy.job, STEP_REQUEST_RUNTIME_DIR),
+				    COPY_PROGRESS_FILE, text, strlen(text), &err) != ERR_OK)
 		fail("could not write " COPY_PROGRESS_FILE ": %s", err.text);
 }
 
@@ -266,12 +266,13 @@ static void make_plan(const struct job *j)
 static void save_document(const struct job *j)
 {
 	describe(COPY_PORT, json_string(PRIVATE_PORT));
-	describe(COPY_USER, json_string(request_text(j, "superuser")));
+	describe(COPY_USER, json_string(request_text(j, BACKUP_REQUEST_SUPERUSER)));
 	describe(COPY_BIN_DIR, json_string(postgres_dir(j).s));
 	json_auto_t *saved = json_copy(copy.document);
 	json_object_set_new(saved, SAVED_REQUEST,
-		json_pack("{s:s,s:O}", "postgres", postgres_program(j).s, "settings",
-			json_object_get(j->request, "settings")));
+		json_pack("{s:s,s:O}", BACKUP_REQUEST_POSTGRES, postgres_program(j).s,
+			BACKUP_REQUEST_SETTINGS,
+			json_object_get(j->request, BACKUP_REQUEST_SETTINGS)));
 	AUTO_FREE char *text = json_compact(saved);
 	if (text == NULL)
 		fail("out of memory");
@@ -283,7 +284,7 @@ void step_copy_restore(struct job *j)
 {
 	locate(j);
 	scratch_lower_priority();
-	copy.document = json_deep_copy(json_object_get(j->request, "options"));
+	copy.document = json_deep_copy(json_object_get(j->request, STEP_REQUEST_OPTIONS));
 	copy.database = json_path_or_empty(copy.document, COPY_DATABASE);
 	describe(COPY_DIRECTORY, text_json(copy.top.s));
 	publish(COPY_RESTORING);
@@ -291,8 +292,8 @@ void step_copy_restore(struct job *j)
 	scratch_check_place(j);
 	scratch_reclaim(j);
 	/* A server that is killed then leaves nothing in /dev/shm. */
-	json_object_set_new(json_object_get(j->request, "settings"), "dynamic_shared_memory_type",
-		json_string("mmap"));
+	json_object_set_new(json_object_get(j->request, BACKUP_REQUEST_SETTINGS),
+		"dynamic_shared_memory_type", json_string("mmap"));
 	make_plan(j);
 	if (copy.database[0] != '\0')
 		copy.left_out =

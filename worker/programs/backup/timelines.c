@@ -81,7 +81,7 @@ bool lineage_read(const struct repo *r, int64_t timeline, struct lineage *out)
 void lineage_own(const struct repo *r, struct lineage *out)
 {
 	AUTO(buf) text = BUF_INIT(OUTPUT_MAX);
-	int64_t timeline = request_number(r->j, "timeline");
+	int64_t timeline = request_number(r->j, BACKUP_REQUEST_TIMELINE);
 	if (files_read(
 		    path_of("%s/pg_wal/%08X.history", r->j->data.s, (uint32_t)timeline).s, &text))
 		lineage_parse(buf_str(&text), timeline, out);
@@ -145,7 +145,7 @@ void timelines_newest(const struct repo *r, struct lineage *out)
 	AUTO(gate) g = gate_read(r->j, r->system_id);
 	AUTO(buf) text = BUF_INIT(OUTPUT_MAX);
 	int64_t timeline = timelines_highest(r);
-	if (!str_eq(r->config, request_text(r->j, "own.config"))) {
+	if (!str_eq(r->config, request_text(r->j, BACKUP_REQUEST_OWN_CONFIG))) {
 		timelines_read_file(r, r->leaders_timeline, &text);
 		g.history = (struct leader_history){ .timeline = r->leaders_timeline,
 			.rows = buf_str(&text),
@@ -183,7 +183,7 @@ void timelines_refuse_ambiguity(const struct repo *r)
 void timelines_archive_own(const struct repo *r)
 {
 	static struct lineage l; /* large */
-	int64_t timeline = request_number(r->j, "timeline");
+	int64_t timeline = request_number(r->j, BACKUP_REQUEST_TIMELINE);
 	struct path file = path_of("%s/pg_wal/%08X.history", r->j->data.s, (uint32_t)timeline);
 	struct path ready = path_of(
 		"%s/pg_wal/archive_status/%08X.history.ready", r->j->data.s, (uint32_t)timeline);

@@ -5,7 +5,6 @@
 
 #include "common/core/wait.h"
 #include "common/ext/json.h"
-#include "common/model/verification.h"
 #include "common/status/catalogue.h"
 #include "worker/programs/backup/backup_size.h"
 #include "worker/programs/backup/stage.h"
@@ -24,7 +23,7 @@ static struct {
 
 static void failure_means(const char *verdict)
 {
-	respond_with(run.job, "verdict", json_string(verdict));
+	respond_with(run.job, VERIFY_FIELD_VERDICT, json_string(verdict));
 }
 
 /* ---- room ---- */
@@ -83,7 +82,7 @@ static void stay_behind_member(const struct job *j, const struct backup *b)
 {
 	uint64_t lsn = 0;
 	time_limit(ASK_S, "a query on this member");
-	PGconn *conn = sql_connect(json_object_get(j->request, "local"), NULL);
+	PGconn *conn = sql_connect(json_object_get(j->request, STEP_REQUEST_LOCAL), NULL);
 	for (unsigned s = 0; lsn < b->stop_lsn; s++) {
 		if (s > CATCH_UP_S)
 			fail("this member has not replayed the end of backup %s yet", b->label);
@@ -151,7 +150,7 @@ static void read_databases(const struct job *j)
 /* The copy needs no durability, and leaves nothing in /dev/shm if it is killed. */
 static void add_scratch_settings(const struct job *j)
 {
-	json_t *settings = json_object_get(j->request, "settings");
+	json_t *settings = json_object_get(j->request, BACKUP_REQUEST_SETTINGS);
 	json_object_set_new(settings, "fsync", json_string("off"));
 	json_object_set_new(settings, "dynamic_shared_memory_type", json_string("mmap"));
 }
@@ -173,12 +172,12 @@ static void restore_and_check(struct job *j)
 	j->while_waiting = NULL;
 	bool checksums = data_control(dir.s).checksum_version != 0;
 	stage_begin_reading("checking pages", backup_size_estimate(dir.s, 0));
-	time_limit(request_number(j, "timeout"), "pg_checksums");
+	time_limit(request_number(j, BACKUP_REQUEST_TIMEOUT_S), "pg_checksums");
 	if (checksums &&
 		!process_run(j, postgres_dir(j).s,
 			(const char *[]){ "pg_checksums", "--check", dir.s, NULL }, &output))
 		fail("the restored data has damaged pages: %.700s", buf_str(&output));
-	respond_with(j, "checksums", json_boolean(checksums));
+	respond_with(j, VERIFY_FIELD_CHECKSUMS, json_boolean(checksums));
 }
 
 /* ---- the steps ---- */
@@ -194,7 +193,7 @@ void step_verify(struct job *j)
 	failure_means(VERIFY_FAILED);
 	plan_make(&run.repo, plan);
 	struct backup b = plan_find(&run.repo, plan->backup);
-	respond_with(j, "backup", json_string(plan->backup));
+	respond_with(j, VERIFY_FIELD_BACKUP, json_string(plan->backup));
 	failure_means(VERIFY_POSTPONED);
 	if (run.automatic)
 		stay_behind_member(j, &b);
@@ -203,8 +202,8 @@ void step_verify(struct job *j)
 	need_room(j, &b);
 	failure_means(VERIFY_FAILED);
 	restore_and_check(j);
-	respond_with(j, "verdict", json_string(VERIFY_GOOD));
-	respond_with(j, "segment",
+	respond_with(j, VERIFY_FIELD_VERDICT, json_string(VERIFY_GOOD));
+	respond_with(j, VERIFY_FIELD_SEGMENT,
 		json_string(
 			segment_name(&run.repo, plan->replay_to != 0 ? plan->timeline : b.timeline,
 				plan->replay_to != 0 ? plan->replay_to : b.stop_lsn)
@@ -237,8 +236,8 @@ void verify_conclude(struct job *j)
 	j->while_waiting = NULL;
 	stage_begin("removing the copy");
 	scratch_remove(j);
-	bool good = str_eq(json_path_str(j->response, "verdict"), VERIFY_GOOD);
-	if (!good && !str_eq(json_path_str(j->response, "verdict"), VERIFY_FAILED))
+	bool good = str_eq(json_path_str(j->response, VERIFY_FIELD_VERDICT), VERIFY_GOOD);
+	if (!good && !str_eq(json_path_str(j->response, VERIFY_FIELD_VERDICT), VERIFY_FAILED))
 		return;
 	if (!good && !repository_still_has_backup())
 		failure_means(VERIFY_POSTPONED);

@@ -1,5 +1,6 @@
 /* The verification of a backup by a real restore. Part of pgregent-backup. */
 #pragma once
+#include "common/model/verification.h"
 #include "worker/programs/backup/backup.h"
 
 #define SCRATCH_NAME "verify"

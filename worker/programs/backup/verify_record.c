@@ -27,9 +27,11 @@ static json_t *try_read(const struct repo *r, struct buf *output)
 	json_t *record = json_object();
 	/* The next verification replaces a damaged file. */
 	if (listed && !json_is_object(stored))
-		json_object_set_new(record, "unreadable", json_true());
-	static const char *const times[] = { "succeeded_ms", "failed_ms" };
-	static const char *const texts[] = { "backup", "member", "failed_on" };
+		json_object_set_new(record, VERIFIED_FIELD_UNREADABLE, json_true());
+	static const char *const times[] = { VERIFIED_FIELD_SUCCEEDED_MS,
+		VERIFIED_FIELD_FAILED_MS };
+	static const char *const texts[] = { VERIFIED_FIELD_BACKUP, VERIFIED_FIELD_MEMBER,
+		VERIFIED_FIELD_FAILED_ON };
 	for (unsigned i = 0; i < ARRAY_LEN(times); i++) {
 		json_int_t ms = json_integer_value(json_object_get(stored, times[i]));
 		if (ms > 0 && ms < INT64_MAX / 2000)
@@ -56,7 +58,7 @@ json_t *record_read(const struct repo *r)
 static bool try_write(const struct repo *r, const json_t *record, struct buf *output)
 {
 	AUTO_FREE char *text = json_compact(record);
-	const char *dir = request_text(r->j, "runtime_dir");
+	const char *dir = request_text(r->j, STEP_REQUEST_RUNTIME_DIR);
 	struct path file = path_of("%s/" RECORD_FILE, dir);
 	struct err err = ERR_INIT;
 	buf_reset(output);
@@ -73,28 +75,31 @@ static bool try_write(const struct repo *r, const json_t *record, struct buf *ou
 void record_write(const struct repo *r, const char *label)
 {
 	AUTO(buf) output = BUF_INIT(OUTPUT_MAX);
-	const char *member = request_text(r->j, "options.member");
+	const char *member =
+		request_text(r->j, FIELD_IN(STEP_REQUEST_OPTIONS, VERIFY_OPTION_MEMBER));
 	json_int_t now_ms = clock_wall_us() / 1000;
-	json_auto_t *record = label != NULL ? json_pack("{s:I,s:s,s:s}", "succeeded_ms", now_ms,
-						      "backup", label, "member", member)
-					    : try_read(r, &output);
+	json_auto_t *record =
+		label != NULL ? json_pack("{s:I,s:s,s:s}", VERIFIED_FIELD_SUCCEEDED_MS, now_ms,
+					VERIFIED_FIELD_BACKUP, label, VERIFIED_FIELD_MEMBER, member)
+			      : try_read(r, &output);
 	if (label == NULL)
-		json_object_update_new(
-			record, json_pack("{s:I,s:s}", "failed_ms", now_ms, "failed_on", member));
+		json_object_update_new(record, json_pack("{s:I,s:s}", VERIFIED_FIELD_FAILED_MS,
+						       now_ms, VERIFIED_FIELD_FAILED_ON, member));
 	if (record == NULL || !try_write(r, record, &output))
-		json_object_set_new(r->j->response, "unrecorded", text_json(output_end(&output)));
+		json_object_set_new(
+			r->j->response, VERIFY_FIELD_UNRECORDED, text_json(output_end(&output)));
 }
 
 /* The record, and "oldest_ms": since when there is a backup to verify. */
 void step_verify_state(struct job *j)
 {
 	struct repo r;
-	if (!repo_open(j, "own", request_text(j, "system_id"), 0, &r))
+	if (!repo_open(j, BACKUP_REQUEST_OWN, request_text(j, BACKUP_REQUEST_SYSTEM_ID), 0, &r))
 		return;
 	json_object_update_new(j->response, record_read(&r));
 	for (size_t i = repo_backup_count(&r); i-- > 0;) {
 		struct backup b = repo_backup(&r, i);
 		if (b.json != NULL)
-			respond_with(j, "oldest_ms", json_integer(b.stop_s * 1000));
+			respond_with(j, VERIFIED_FIELD_OLDEST_MS, json_integer(b.stop_s * 1000));
 	}
 }

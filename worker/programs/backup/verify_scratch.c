@@ -90,7 +90,7 @@ void scratch_guard(struct job *j, bool automatic)
 	if (automatic)
 		step_lock(j, AUTOMATIC_LOCK);
 	step_lock(j, COPY_LOCK);
-	j->sockets = path_of("%s/" COPY_LOCK, request_text(j, "runtime_dir"));
+	j->sockets = path_of("%s/" COPY_LOCK, request_text(j, STEP_REQUEST_RUNTIME_DIR));
 	guarded = fork();
 	if (guarded < 0)
 		fail_for_now("could not fork: %m");
@@ -112,8 +112,9 @@ void scratch_guard(struct job *j, bool automatic)
 void scratch_reclaim(const struct job *j)
 {
 	AUTO_FD automatic = step_lock(j, AUTOMATIC_LOCK);
-	AUTO_FD copy = open(path_of("%s/" COPY_LOCK ".lock", request_text(j, "runtime_dir")).s,
-		O_RDWR | O_CREAT | O_CLOEXEC, 0600);
+	AUTO_FD copy =
+		open(path_of("%s/" COPY_LOCK ".lock", request_text(j, STEP_REQUEST_RUNTIME_DIR)).s,
+			O_RDWR | O_CREAT | O_CLOEXEC, 0600);
 	(void)automatic;
 	if (copy >= 0 && flock(copy, LOCK_EX | LOCK_NB) == 0)
 		scratch_remove(j);

@@ -63,7 +63,8 @@ int wal_reader_open_segment(const struct wal_reader *w, uint64_t segment)
 	time_limit(0, "");
 	const char *const args[] = { "archive-get", "--no-archive-async", "--pg1-path", w->dir,
 		name.s, file.s, NULL };
-	if (!repo_try(w->repo, request_number(w->repo->j, "timeout"), args, &output)) {
+	if (!repo_try(
+		    w->repo, request_number(w->repo->j, BACKUP_REQUEST_TIMEOUT_S), args, &output)) {
 		if (output.len > 0 && !w->tolerant)
 			fail("could not fetch the WAL segment %s: %.700s", name.s,
 				buf_str(&output));

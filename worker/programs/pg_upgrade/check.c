@@ -81,7 +81,8 @@ static void check_debian_cluster(struct check *k)
 		if (files_read(path_of("%s/postgresql.conf", dir.s).s, &text) &&
 			(strstr(buf_str(&text), path_of("'%s'", k->j->data.s).s) != NULL ||
 				strstr(buf_str(&text),
-					path_of("'%s'", request_text(k->j, "data_dir")).s) != NULL))
+					path_of("'%s'", request_text(k->j, STEP_REQUEST_DATA_DIR))
+						.s) != NULL))
 			report(k, LEVEL_WARNING,
 				"%s names this data directory, so purging the package "
 				"postgresql-%d would DELETE THE UPGRADED DATA: move that directory "
@@ -96,7 +97,7 @@ static bool is_member(const struct check *k, const char *name)
 {
 	json_t *member;
 	size_t i;
-	json_array_foreach(json_object_get(k->j->request, "members"), i, member)
+	json_array_foreach(json_object_get(k->j->request, PGU_REQUEST_MEMBERS), i, member)
 	{
 		char slot[64];
 		str_slot_name(json_string_value(member), slot);
@@ -222,14 +223,14 @@ static int64_t check_with_pg_upgrade(struct check *k)
 void step_check(struct job *j)
 {
 	struct check k = { .j = j,
-		.local = json_object_get(j->request, "local"),
-		.leads = json_is_true(json_object_get(j->request, "leads")) };
-	json_object_set_new(j->response, "findings", k.findings.list = json_array());
+		.local = json_object_get(j->request, STEP_REQUEST_LOCAL),
+		.leads = json_is_true(json_object_get(j->request, PGU_REQUEST_LEADS)) };
+	json_object_set_new(j->response, PGU_FIELD_FINDINGS, k.findings.list = json_array());
 	k.dir = path_of("%s/check", j->work.s);
 	k.scratch = path_of("%s/data", k.dir.s);
 	programs_need(j);
-	json_object_set_new(j->response, "from", json_integer(j->u.from));
-	json_object_set_new(j->response, "bin_dir", json_string(j->new_bin.s));
+	json_object_set_new(j->response, PGU_FIELD_FROM, json_integer(j->u.from));
+	json_object_set_new(j->response, PGU_FIELD_BIN_DIR, json_string(j->new_bin.s));
 	data_refuse_mounts(j);
 	check_exchange(&k);
 	check_debian_cluster(&k);
@@ -256,10 +257,12 @@ void step_check(struct job *j)
 	if (k.leads)
 		check_owner_code(&k);
 	bool trial = k.leads && k.findings.errors == 0 &&
-		     !json_is_true(json_path(j->request, "options.skip_trial"));
+		     !json_is_true(json_path(
+			     j->request, FIELD_IN(STEP_REQUEST_OPTIONS, PGU_OPTION_SKIP_TRIAL)));
 	int64_t restore_ms = trial ? check_restore(&k) : 0;
 	if (restore_ms > 0)
-		json_object_set_new(j->response, "pause_ms", json_integer(starts_ms + restore_ms));
+		json_object_set_new(
+			j->response, PGU_FIELD_PAUSE_MS, json_integer(starts_ms + restore_ms));
 	rehearsal_stop(&k);
 	json_decref(k.old);
 	json_decref(k.scratch_words);

@@ -87,7 +87,8 @@ static struct path find_earlier_attempt(
 static void check_earlier_attempt(struct check *k, const char *restore_command)
 {
 	struct pg_upgrade earlier;
-	pgu_decode(json_path(k->j->request, "options.earlier"), &earlier);
+	pgu_decode(json_path(k->j->request, FIELD_IN(STEP_REQUEST_OPTIONS, PGU_OPTION_EARLIER)),
+		&earlier);
 	if (strstr(restore_command, "cat PG_VERSION") != NULL) {
 		struct path name = find_earlier_attempt(k, restore_command, &earlier);
 		if (name.s[0] != '\0')
@@ -180,8 +181,9 @@ enum archive { ARCHIVE_OTHER, ARCHIVE_BY_VERSION, ARCHIVE_PGBACKREST };
 static enum archive check_command(struct check *k, const char *name, const char *command)
 {
 	/* With the section backup the new primary upgrades the stanza. */
-	if (strstr(command, request_text(k->j, "runtime_dir")) != NULL ||
-		json_is_true(json_path(k->j->request, "options.archive_ready")))
+	if (strstr(command, request_text(k->j, STEP_REQUEST_RUNTIME_DIR)) != NULL ||
+		json_is_true(json_path(
+			k->j->request, FIELD_IN(STEP_REQUEST_OPTIONS, PGU_OPTION_ARCHIVE_READY))))
 		return ARCHIVE_OTHER;
 	bool by_script = str_starts(command, CONTAINER_BACKUP_SCRIPT " ");
 	const char *stanza = getenv("PGBACKREST_STANZA");
@@ -209,7 +211,8 @@ static enum archive check_command(struct check *k, const char *name, const char 
 
 void check_archive(struct check *k)
 {
-	const json_t *managed = json_path(k->j->request, "options.backup");
+	const json_t *managed =
+		json_path(k->j->request, FIELD_IN(STEP_REQUEST_OPTIONS, PGU_OPTION_BACKUP));
 	const char *restore_command = "";
 	struct path own = { "" };
 	bool by_version = false;
@@ -235,7 +238,7 @@ void check_archive(struct check *k)
 	if (by_version)
 		check_earlier_attempt(k, restore_command);
 	PQclear(rows);
-	const char *named = json_path_text(managed, "program");
+	const char *named = json_path_text(managed, PGU_BACKUP_FIELD_PROGRAM);
 	if (json_is_object(managed))
 		check_pgbackrest(k, named != NULL ? named : "pgbackrest");
 	else if (own.s[0] != '\0')

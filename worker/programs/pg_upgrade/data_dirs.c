@@ -109,7 +109,8 @@ void step_activate(struct job *j)
 		fail("%s is not the upgraded data directory", j->other.s);
 	if (!exchanged)
 		data_exchange(j);
-	json_object_set_new(j->response, "done", json_string("the new data directory is in place"));
+	json_object_set_new(
+		j->response, STEP_FIELD_DONE, json_string("the new data directory is in place"));
 }
 
 /* The new version opens the shared files for writing only after the exchange, which has not
@@ -129,7 +130,8 @@ void step_undo(struct job *j)
 	if (!files_exist(control.s) && rename(path_of("%s.old", control.s).s, control.s) < 0)
 		fail("could not restore %s: %m", control.s);
 	files_sync_dir_of(control.s);
-	json_object_set_new(j->response, "done", json_string("the old data directory is usable"));
+	json_object_set_new(
+		j->response, STEP_FIELD_DONE, json_string("the old data directory is usable"));
 }
 
 /* ---- removal ---- */
@@ -218,7 +220,8 @@ void step_discard(struct job *j)
 	}
 	remove_wal(j, unused);
 	files_remove(j->work.s);
-	json_object_set_new(j->response, "done", json_string("removed the unused data directory"));
+	json_object_set_new(
+		j->response, STEP_FIELD_DONE, json_string("removed the unused data directory"));
 }
 
 void step_clean(struct job *j)

@@ -48,8 +48,8 @@ void report(struct check *k, enum level level, const char *fmt, ...)
 	va_start(ap, fmt);
 	vsnprintf(text, sizeof(text), fmt, ap);
 	va_end(ap);
-	json_t *finding =
-		json_pack("{s:s,s:o}", "level", level_words[level], "text", text_json(text));
+	json_t *finding = json_pack(
+		"{s:s,s:o}", PGU_FIELD_LEVEL, level_words[level], PGU_FIELD_TEXT, text_json(text));
 	f->bytes += bytes_of(finding);
 	f->errors += level == LEVEL_ERROR;
 	f->kinds = f->kinds != NULL ? f->kinds : json_array();
@@ -59,5 +59,5 @@ void report(struct check *k, enum level level, const char *fmt, ...)
 	while (f->bytes > FINDINGS_BYTES && json_array_size(f->list) > 1)
 		omit_one(f);
 	if (f->omitted > 0)
-		json_object_set_new(k->j->response, "omitted", json_integer(f->omitted));
+		json_object_set_new(k->j->response, PGU_FIELD_OMITTED, json_integer(f->omitted));
 }

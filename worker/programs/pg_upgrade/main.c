@@ -20,19 +20,19 @@ static const struct step {
 	bool exclusive; /* it changes the work directory */
 	bool servers;	/* it starts programs that must not outlive it */
 } steps[] = {
-	{ "locate", step_locate, false, false },
-	{ "check", step_check, true, true },
-	{ "prepare", step_prepare, true, true },
-	{ "run", step_run, true, false },
-	{ "result", step_result, false, false },
-	{ "undo", step_undo, true, false },
-	{ "activate", step_activate, true, false },
-	{ "follow", step_follow, true, false },
-	{ "unlink", step_unlink, true, false },
-	{ "discard", step_discard, true, false },
-	{ "commit", step_commit, false, false },
-	{ "analyze", step_analyze, false, true },
-	{ "clean", step_clean, true, false },
+	{ PGU_JOB_LOCATE, step_locate, false, false },
+	{ PGU_JOB_CHECK, step_check, true, true },
+	{ PGU_JOB_PREPARE, step_prepare, true, true },
+	{ PGU_JOB_RUN, step_run, true, false },
+	{ PGU_JOB_RESULT, step_result, false, false },
+	{ PGU_JOB_UNDO, step_undo, true, false },
+	{ PGU_JOB_ACTIVATE, step_activate, true, false },
+	{ PGU_JOB_FOLLOW, step_follow, true, false },
+	{ PGU_JOB_UNLINK, step_unlink, true, false },
+	{ PGU_JOB_DISCARD, step_discard, true, false },
+	{ PGU_JOB_COMMIT, step_commit, false, false },
+	{ PGU_JOB_ANALYZE, step_analyze, false, true },
+	{ PGU_JOB_CLEAN, step_clean, true, false },
 };
 
 static struct {
@@ -50,9 +50,9 @@ void step_respond(const char *outcome, const char *error)
 		fprintf(stderr, "pgregent-pgupgrade: %s\n", error);
 		_exit(1);
 	}
-	json_object_set_new(j->response, "outcome", json_string(outcome));
-	json_object_set_new(j->response, "error", text_json(error));
-	json_object_set_new(j->response, "id", json_integer(j->u.id));
+	json_object_set_new(j->response, STEP_FIELD_OUTCOME, json_string(outcome));
+	json_object_set_new(j->response, STEP_FIELD_ERROR, text_json(error));
+	json_object_set_new(j->response, PGU_FIELD_ID, json_integer(j->u.id));
 	const char *text = json_compact(j->response);
 	if (text == NULL)
 		_exit(1);
@@ -77,7 +77,7 @@ void step_respond(const char *outcome, const char *error)
 /* A step of a previous worker may still run. The lock ends with the process. */
 static void wait_for_other_steps(const struct job *j)
 {
-	struct path path = path_of("%s/pg_upgrade.lock", request_text(j, "runtime_dir"));
+	struct path path = path_of("%s/pg_upgrade.lock", request_text(j, STEP_REQUEST_RUNTIME_DIR));
 	int fd = open(path.s, O_RDWR | O_CREAT | O_CLOEXEC, 0600);
 	if (fd < 0 || flock(fd, LOCK_EX) < 0)
 		fail_for_now("could not lock %s: %m", path.s);
@@ -87,22 +87,22 @@ static void read_request(struct job *j, const struct step *step, const char *tex
 {
 	char real[PATH_MAX];
 	j->request = json_read_str(text);
-	if (!json_is_object(j->request) || request_text(j, "data_dir")[0] != '/')
+	if (!json_is_object(j->request) || request_text(j, STEP_REQUEST_DATA_DIR)[0] != '/')
 		fail("the request is malformed");
-	pgu_decode(json_object_get(j->request, "upgrade"), &j->u);
+	pgu_decode(json_object_get(j->request, STEP_REQUEST_UPGRADE), &j->u);
 	if (j->u.phase == PGU_NONE && step->run != step_locate)
 		fail("the request names no upgrade");
-	const char *data = request_text(j, "data_dir");
+	const char *data = request_text(j, STEP_REQUEST_DATA_DIR);
 	j->data = path_of("%s", realpath(data, real) != NULL ? real : data);
 	files_pin(j->data.s);
 	j->cwd = j->work = path_of("%s.pg_upgrade", j->data.s);
 	j->other = path_of("%s/new", j->work.s);
-	j->sockets = path_of("%s/upg", request_text(j, "runtime_dir"));
+	j->sockets = path_of("%s/upg", request_text(j, STEP_REQUEST_RUNTIME_DIR));
 }
 
 int main(int argc, char **argv)
 {
-	const char *request = getenv("PGREGENT_PG_UPGRADE");
+	const char *request = getenv(PGU_REQUEST_VARIABLE);
 	const struct step *step = NULL;
 	if (argc == 2 && strcmp(argv[1], "--version") == 0)
 		return printf("pgregent-pgupgrade %s\n", PGREGENT_VERSION) < 0;
@@ -116,7 +116,7 @@ int main(int argc, char **argv)
 	self.job.response = json_object();
 	read_request(&self.job, step, request);
 	/* The output of other programs is parsed, and they must not inherit the passwords. */
-	if (unsetenv("PGREGENT_PG_UPGRADE") < 0 || setenv("LC_ALL", "C", 1) < 0)
+	if (unsetenv(PGU_REQUEST_VARIABLE) < 0 || setenv("LC_ALL", "C", 1) < 0)
 		fail("could not change the environment: %m");
 	umask(027);
 	if (step->servers)
@@ -125,5 +125,5 @@ int main(int argc, char **argv)
 		wait_for_other_steps(&self.job);
 	self.step = step;
 	step->run(&self.job);
-	step_respond("ok", "");
+	step_respond(STEP_OUTCOME_OK, "");
 }

@@ -44,8 +44,8 @@ static void count_relations(const struct job *j, json_t *old)
 	size_t i;
 	json_array_foreach(databases, i, name)
 	{
-		PGconn *conn =
-			sql_connect(json_object_get(j->request, "local"), json_string_value(name));
+		PGconn *conn = sql_connect(
+			json_object_get(j->request, STEP_REQUEST_LOCAL), json_string_value(name));
 		PGresult *rows = sql_rows(conn,
 			"SELECT count(*) FILTER (WHERE relkind IN ('r', 'p')), count(*) FROM "
 			"pg_class "
@@ -65,7 +65,7 @@ static void count_relations(const struct job *j, json_t *old)
 
 json_t *cluster_describe(const struct job *j)
 {
-	PGconn *conn = sql_connect(json_object_get(j->request, "local"), NULL);
+	PGconn *conn = sql_connect(json_object_get(j->request, STEP_REQUEST_LOCAL), NULL);
 	PGresult *rows = sql_rows(conn, describe_query);
 	const char *text = PQntuples(rows) == 1 ? PQgetvalue(rows, 0, 0) : "";
 	json_t *old = json_read_str(text);
@@ -78,7 +78,7 @@ json_t *cluster_describe(const struct job *j)
 			json_path_str(old, "invalid"));
 	PQclear(rows);
 	PQfinish(conn);
-	if (json_is_true(json_object_get(j->request, "leads")))
+	if (json_is_true(json_object_get(j->request, PGU_REQUEST_LEADS)))
 		count_relations(j, old);
 	return old;
 }
@@ -172,7 +172,8 @@ static struct path old_options(const struct job *j, const char *dir)
 	AUTO(buf) conf = BUF_INIT(CONFIG_MAX);
 	struct path file = path_of("%s.old.conf", dir), hba = path_of("%s.old.hba", dir);
 	cluster_add_setting(&conf, "include",
-		path_of("%s/%s.conf", request_text(j, "config_dir"), request_text(j, "conf_name"))
+		path_of("%s/%s.conf", request_text(j, PGU_REQUEST_CONFIG_DIR),
+			request_text(j, PGU_REQUEST_CONF_NAME))
 			.s);
 	if (j->u.from >= 13)
 		cluster_add_setting(&conf, "max_slot_wal_keep_size", "-1");
@@ -249,7 +250,7 @@ static bool pg_upgrade(
 /* Beside a running server pg_upgrade uses that server's socket and pg_hba.conf. */
 enum verdict cluster_check(const struct job *j, const json_t *old, const char *dir, struct buf *why)
 {
-	const char *password = json_path_str(j->request, "local.password");
+	const char *password = json_path_str(j->request, FIELD_IN(STEP_REQUEST_LOCAL, "password"));
 	if (password != NULL && setenv("PGPASSWORD", password, 1) < 0)
 		fail("could not set PGPASSWORD: %m");
 	if (pg_upgrade(j, old, dir, true, why))
@@ -278,10 +279,12 @@ void step_prepare(struct job *j)
 	if (json_array_size(taken) > 0)
 		fail("%s/%s exists already", j->data.s,
 			json_string_value(json_array_get(taken, 0)));
-	struct owner_code code = owner_code_of_server(json_object_get(j->request, "local"));
+	struct owner_code code =
+		owner_code_of_server(json_object_get(j->request, STEP_REQUEST_LOCAL));
 	owner_code_refuse(&code);
 	json_decref(code.found);
-	json_auto_t *subscriptions = subscriptions_read(json_object_get(j->request, "local"));
+	json_auto_t *subscriptions =
+		subscriptions_read(json_object_get(j->request, STEP_REQUEST_LOCAL));
 	refuse_copying(subscriptions);
 	files_make_dir(j->work.s, 0700);
 	bool outside = data_wal_dir(j, &wal);
@@ -289,11 +292,11 @@ void step_prepare(struct job *j)
 	if (cluster_check(j, old, j->other.s, &why) == VERDICT_BAD)
 		fail("pg_upgrade --check: %s", buf_str(&why));
 	/* What is written now is not written while clients wait. */
-	PGconn *conn = sql_connect(json_object_get(j->request, "local"), NULL);
+	PGconn *conn = sql_connect(json_object_get(j->request, STEP_REQUEST_LOCAL), NULL);
 	PQclear(sql_run(conn, "CHECKPOINT", WAIT_FOREVER));
 	PQfinish(conn);
 	files_sync(j->other.s);
-	json_object_set_new(old, "id", json_integer(j->u.id));
+	json_object_set_new(old, PGU_FIELD_ID, json_integer(j->u.id));
 	AUTO_FREE char *text = json_compact(old);
 	files_write(path_of("%s/prepared", j->work.s).s, text != NULL ? text : "");
 }
@@ -305,7 +308,7 @@ static json_t *read_note(const struct job *j, const char *name)
 	json_auto_t *note = files_read(path_of("%s/%s", j->work.s, name).s, &text)
 				    ? json_read(buf_str(&text), text.len, NULL)
 				    : NULL;
-	return json_path_int(note, "id") == j->u.id ? json_incref(note) : NULL;
+	return json_path_int(note, PGU_FIELD_ID) == j->u.id ? json_incref(note) : NULL;
 }
 
 void step_result(struct job *j)
@@ -313,8 +316,8 @@ void step_result(struct job *j)
 	json_auto_t *result = read_note(j, "result");
 	if (result == NULL)
 		fail("pg_upgrade was killed before it had finished");
-	if (!str_eq(json_path_str(result, "outcome"), "ok"))
-		fail("%s", json_path_str(result, "error"));
+	if (!str_eq(json_path_str(result, STEP_FIELD_OUTCOME), STEP_OUTCOME_OK))
+		fail("%s", json_path_str(result, STEP_FIELD_ERROR));
 	json_object_update(j->response, result);
 }
 
@@ -428,12 +431,13 @@ void step_run(struct job *j)
 	if (!pg_upgrade(j, old, j->other.s, false, &why))
 		fail("pg_upgrade failed: %s", buf_str(&why));
 	carry_subscriptions(j, old, subscriptions);
+	json_object_set_new(j->response, PGU_FIELD_NO_SUBSCRIPTIONS,
+		json_boolean(json_array_size(subscriptions) == 0));
 	json_object_set_new(
-		j->response, "no_subscriptions", json_boolean(json_array_size(subscriptions) == 0));
-	json_object_set_new(j->response, "upgrade_ms", json_integer(clock_boot_ms() - began_ms));
+		j->response, PGU_FIELD_UPGRADE_MS, json_integer(clock_boot_ms() - began_ms));
 	pack_write(j, files);
 	data_complete(j);
-	json_object_set_new(j->response, "system_id",
+	json_object_set_new(j->response, PGU_FIELD_SYSTEM_ID,
 		json_sprintf("%" PRIu64, data_control(j->other.s).system_id));
-	json_object_set_new(j->response, "done", json_string("pg_upgrade has finished"));
+	json_object_set_new(j->response, STEP_FIELD_DONE, json_string("pg_upgrade has finished"));
 }

@@ -40,7 +40,7 @@ bool programs_find(const struct job *j, int major, struct path *out)
 	AUTO(buf) noted = BUF_INIT(LIMIT_PATH);
 	if (files_read(path_of("%s/" PGU_BIN_DIR_FILE, j->data.s).s, &noted) && noted.len > 0)
 		noted.data[strcspn(noted.data, "\n")] = '\0';
-	const char *const known[] = { request_text(j, "bin_dir"),
+	const char *const known[] = { request_text(j, PGU_REQUEST_BIN_DIR),
 		major == j->u.to ? j->u.new_bin_dir : j->u.old_bin_dir, buf_str(&noted) };
 	for (unsigned i = 0; i < ARRAY_LEN(known); i++) {
 		/* An empty bin_dir means PATH. */
@@ -78,9 +78,9 @@ void programs_need(struct job *j)
 void step_locate(struct job *j)
 {
 	const int majors[] = { data_major(j->data.s), j->u.from, j->u.to,
-		(int)json_path_int(j->request, "options.major") };
+		(int)json_path_int(j->request, FIELD_IN(STEP_REQUEST_OPTIONS, PGU_OPTION_MAJOR)) };
 	json_t *found = json_object();
-	json_object_set_new(j->response, "programs", found);
+	json_object_set_new(j->response, PGU_FIELD_PROGRAMS, found);
 	for (unsigned i = 0; i < ARRAY_LEN(majors); i++) {
 		struct path key = path_of("%d", majors[i]), dir;
 		if (majors[i] != 0 && json_object_get(found, key.s) == NULL &&

@@ -262,6 +262,6 @@ void step_follow(struct job *j)
 	files_write(path_of("%s/standby.signal", j->other.s).s, "");
 	data_complete(j);
 	data_exchange(j);
-	json_object_set_new(j->response, "done",
+	json_object_set_new(j->response, STEP_FIELD_DONE,
 		json_sprintf("linked %u files and fetched %zu kB", r.linked, size / 1024));
 }

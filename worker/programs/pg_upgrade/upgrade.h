@@ -3,6 +3,7 @@
  * It works in <data directory>.pg_upgrade. There "new" is the data directory of the new version,
  * until one rename exchanges it with the real one; afterwards it is the old one. */
 #pragma once
+#include "common/model/pg_upgrade_steps.h"
 #include "worker/programs/step/step.h"
 
 /* pg_basebackup and pg_rewind skip names with this prefix. */

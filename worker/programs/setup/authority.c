@@ -11,6 +11,7 @@
 #include "common/core/str.h"
 #include "common/core/text_input.h"
 #include "common/ext/json.h"
+#include "common/model/backup_steps.h"
 #include "worker/programs/etcd/managed/private_files.h"
 #include "worker/programs/setup/setup.h"
 
@@ -63,7 +64,7 @@ static json_t *read_authority(const char *path, struct err *err)
 
 json_t *authority_choose(const struct setup *s, struct err *err)
 {
-	json_t *saved = json_path(s->original, "settings.authority");
+	json_t *saved = json_path(s->original, FIELD_IN(INSPECT_FIELD_SETTINGS, "authority"));
 	if (s->o.authority == NULL && !can_sign(saved))
 		return authorities_new(err);
 	json_t *kept =
@@ -81,7 +82,7 @@ static bool is_own(const struct setup *s, const json_t *authority)
 
 bool authority_is_original(const struct setup *s)
 {
-	return is_own(s, json_path(s->original, "settings.authority"));
+	return is_own(s, json_path(s->original, FIELD_IN(INSPECT_FIELD_SETTINGS, "authority")));
 }
 
 enum err_code authority_match(const struct setup *s, struct err *err)

@@ -3,6 +3,7 @@
 #include <unistd.h>
 
 #include "common/ext/json.h"
+#include "common/model/backup_steps.h"
 #include "worker/programs/etcd/managed/private_files.h"
 #include "worker/programs/setup/setup.h"
 
@@ -66,7 +67,8 @@ static enum err_code create_registry(struct setup *s, const json_t *identity, st
 	if (s->locale[0] != '\0')
 		json_object_set_new(s->registry, "locale", json_string(s->locale));
 	/* The restored roles and rules are those of an adopted server too. */
-	bool adopted = s->o.adopt || json_is_true(json_path(s->original, "settings.adopted"));
+	bool adopted = s->o.adopt || json_is_true(json_path(s->original,
+					     FIELD_IN(INSPECT_FIELD_SETTINGS, "adopted")));
 	if (json_object_set_new(s->registry, "adopted", json_boolean(adopted)) < 0)
 		return err_set(err, ERR_NOMEM, 0, "out of memory");
 	return ERR_OK;

@@ -14,6 +14,7 @@
 #include "common/core/iso8601.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
+#include "common/model/backup_steps.h"
 #include "worker/programs/etcd/managed/site.h"
 #include "worker/programs/setup/setup.h"
 
@@ -47,18 +48,19 @@ static enum err_code run_reader(
 	char program[LIMIT_PATH];
 	json_auto_t *source = backup_source_request(set);
 	struct backup_repository misread = backup_repository_misread(&set->source);
-	bool prepared = add_conf(source, "config", &set->source, fd) &&
-			add_conf(source, "misread_config", &misread, misread_fd);
+	bool prepared = add_conf(source, REPO_FIELD_CONFIG, &set->source, fd) &&
+			add_conf(source, REPO_FIELD_MISREAD_CONFIG, &misread, misread_fd);
 	json_decref(misread.options);
 	if (!prepared || !find_reader(program))
 		return err_set(err, ERR_SYS, errno, "could not prepare to read the repository");
-	json_auto_t *request = json_pack("{s:s,s:s?,s:O}", "data_dir", "/nonexistent", "program",
-		json_path_text(s->backup, "program"), "source", source);
+	json_auto_t *request = json_pack("{s:s,s:s?,s:O}", STEP_REQUEST_DATA_DIR, "/nonexistent",
+		BACKUP_REQUEST_PROGRAM, json_path_text(s->backup, "program"), BACKUP_REQUEST_SOURCE,
+		source);
 	AUTO_FREE char *text = json_compact(request);
-	if (text == NULL || setenv("PGREGENT_BACKUP", text, 1) < 0)
+	if (text == NULL || setenv(BACKUP_REQUEST_VARIABLE, text, 1) < 0)
 		return err_set(err, ERR_NOMEM, 0, "out of memory");
-	int status = run_as_user((char *[]){ program, "inspect", NULL }, out);
-	unsetenv("PGREGENT_BACKUP");
+	int status = run_as_user((char *[]){ program, BACKUP_JOB_INSPECT, NULL }, out);
+	unsetenv(BACKUP_REQUEST_VARIABLE);
 	return status == 0 ? ERR_OK
 			   : err_set(err, ERR_STATE, 0,
 				     "could not read the repository: %s ended with status %d",
@@ -70,8 +72,9 @@ static enum err_code check_found(const struct setup *s, const char *stanza, stru
 	AUTO(buf) masked = BUF_INIT(4096);
 	AUTO(buf) others = BUF_INIT(TEXT_MAX);
 	json_auto_t *tree = json_pack("{s:O}", "backup", s->backup);
-	const char *later = json_path_str(s->original, "later_stanza");
-	const char *superuser = json_path_str(s->original, "settings.superuser");
+	const char *later = json_path_str(s->original, INSPECT_FIELD_LATER_STANZA);
+	const char *superuser =
+		json_path_str(s->original, FIELD_IN(INSPECT_FIELD_SETTINGS, "superuser"));
 	/* A cluster that was itself made from this repository archives under a stanza of its own.
 	 */
 	if (later != NULL && s->o.from_stanza == NULL)
@@ -81,15 +84,15 @@ static enum err_code check_found(const struct setup *s, const char *stanza, stru
 			stanza, later);
 	const char *name;
 	json_t *text;
-	json_object_foreach(json_object_get(s->original, "other_stanzas"), name, text)
+	json_object_foreach(json_object_get(s->original, INSPECT_FIELD_OTHER_STANZAS), name, text)
 	{
 		buf_addf(&others, "%s. ", json_string_value(text));
 	}
 	if (others.len > 0 && s->o.from_stanza == NULL)
 		return err_set(err, ERR_CONFLICT, 0, "choose a stanza with --from-stanza: %.*s",
 			(int)others.len - 2, buf_str(&others));
-	if (!str_eq(json_path_str(s->original, "outcome"), "ok")) {
-		secrets_mask(tree, json_path_or_empty(s->original, "error"), &masked);
+	if (!str_eq(json_path_str(s->original, STEP_FIELD_OUTCOME), STEP_OUTCOME_OK)) {
+		secrets_mask(tree, json_path_or_empty(s->original, STEP_FIELD_ERROR), &masked);
 		return err_set(err, ERR_STATE, 0, "--from-backup: %s", buf_str(&masked));
 	}
 	if (superuser != NULL && !str_eq(superuser, s->user))
@@ -107,7 +110,8 @@ static void take_schedule(struct setup *s)
 	struct err err = ERR_INIT;
 	json_auto_t *tree = json_pack("{s:o,s:{}}", "backup", json_copy(s->backup), "bootstrap");
 	json_t *section = json_object_get(tree, "backup");
-	json_object_update_missing(section, json_path(s->original, "settings.schedule"));
+	json_object_update_missing(
+		section, json_path(s->original, FIELD_IN(INSPECT_FIELD_SETTINGS, "schedule")));
 	if (backup_settings_read(tree, &set, &err) == ERR_OK)
 		json_object_update(s->backup, section);
 	else
@@ -128,10 +132,10 @@ enum err_code original_inspect(struct setup *s, const struct backup_settings *se
 
 enum err_code original_find_postgres(struct setup *s, struct err *err)
 {
-	int major = (int)json_path_int(s->original, "major");
+	int major = (int)json_path_int(s->original, INSPECT_FIELD_MAJOR);
 	const char *stanza = json_path_str(s->backup, "bootstrap_from.stanza");
 	enum err_code rc = machine_postgres(s, major, err);
-	const json_t *dynamic = json_path(s->original, "settings.dynamic");
+	const json_t *dynamic = json_path(s->original, FIELD_IN(INSPECT_FIELD_SETTINGS, "dynamic"));
 	if (rc == ERR_OK && machine_check_commit_module(s, dynamic, err) != ERR_OK)
 		return err->code;
 	if (rc == ERR_OK)
@@ -205,11 +209,11 @@ static void print_held(const struct setup *s)
 
 void original_print(const struct setup *s)
 {
-	const json_t *saved = json_object_get(s->original, "settings");
-	const json_t *warnings = json_object_get(s->original, "warnings");
+	const json_t *saved = json_object_get(s->original, INSPECT_FIELD_SETTINGS);
+	const json_t *warnings = json_object_get(s->original, INSPECT_FIELD_WARNINGS);
 	printf("It is restored from the stanza %s: PostgreSQL %d, backup %s.\n",
 		json_path_str(s->backup, "bootstrap_from.stanza"), s->major,
-		json_path_str(s->original, "backup"));
+		json_path_str(s->original, INSPECT_FIELD_BACKUP));
 	for (size_t i = 0; i < json_array_size(warnings); i++)
 		printf("WARNING: %s.\n", json_string_value(json_array_get(warnings, i)));
 	print_lost_link(saved);
@@ -223,7 +227,7 @@ void original_print(const struct setup *s)
 	printf("Not restored:\n");
 	if (str_eq(json_path_str(s->backup, "bootstrap_from.to"), "latest"))
 		printf("  - commits that were not archived; the last WAL file is of %s\n",
-			time_text(json_object_get(s->original, "archived")));
+			time_text(json_object_get(s->original, INSPECT_FIELD_ARCHIVED)));
 	printf("  - the rows of unlogged tables, and replication slots\n");
 	if (saved != NULL)
 		print_omitted_settings(s, saved);

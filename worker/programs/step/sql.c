@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "common/model/session_options.h"
+#include "common/model/pg_upgrade_steps.h"
 #include "worker/programs/step/step.h"
 
 static void drop_notice(void *arg, const char *message)
@@ -80,7 +81,7 @@ json_t *sql_databases_of(const json_t *words)
 
 json_t *sql_databases(const struct job *j)
 {
-	return sql_databases_of(json_object_get(j->request, "local"));
+	return sql_databases_of(json_object_get(j->request, STEP_REQUEST_LOCAL));
 }
 
 void sql_export(const json_t *words)
@@ -109,7 +110,7 @@ PGconn *sql_leader(const struct job *j, struct buf *why)
 {
 	size_t index;
 	json_t *words;
-	json_array_foreach(json_object_get(j->request, "leader"), index, words)
+	json_array_foreach(json_object_get(j->request, PGU_REQUEST_LEADER), index, words)
 	{
 		PGconn *conn = sql_try_connect(words, NULL);
 		PGresult *res = sql_run(conn,

@@ -33,7 +33,7 @@ void fail(const char *fmt, ...)
 	va_start(ap, fmt);
 	vsnprintf(text, sizeof(text), fmt, ap);
 	va_end(ap);
-	step_respond("failed", text);
+	step_respond(STEP_OUTCOME_FAILED, text);
 }
 
 void fail_for_now(const char *fmt, ...)
@@ -43,7 +43,7 @@ void fail_for_now(const char *fmt, ...)
 	va_start(ap, fmt);
 	vsnprintf(text, sizeof(text), fmt, ap);
 	va_end(ap);
-	step_respond("try_again", text);
+	step_respond(STEP_OUTCOME_TRY_AGAIN, text);
 }
 
 struct path path_of(const char *fmt, ...)

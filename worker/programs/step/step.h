@@ -10,6 +10,7 @@
 #include "common/ext/sql.h"
 #include "common/model/pg_upgrade.h"
 #include "common/model/pgstate.h"
+#include "common/model/step_fields.h"
 
 /* Port of the temporary PostgreSQL servers. It only names a Unix socket in a private directory. */
 #define PRIVATE_PORT "50432"

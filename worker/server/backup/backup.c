@@ -84,9 +84,9 @@ static void on_read(struct host *h, const struct host_reply *r, void *arg)
 	if (r->cancelled)
 		return;
 	bool ok = step_outcome_of(doc) == STEP_OK;
-	copy_text(b->seen.error, doc, "error");
-	copy_text(b->seen.rival, doc, "rival");
-	copy_text(b->seen.lost, doc, "lost");
+	copy_text(b->seen.error, doc, STEP_FIELD_ERROR);
+	copy_text(b->seen.rival, doc, MAINTAIN_FIELD_RIVAL);
+	copy_text(b->seen.lost, doc, BACKUP_FIELD_LOST);
 	b->seen.pause_ms =
 		ok ? 0 : doubled(b->seen.pause_ms, srv->g->set.loop_wait_ms, READ_SOON_MS);
 	changed(srv);
@@ -99,28 +99,31 @@ static void on_read(struct host *h, const struct host_reply *r, void *arg)
 	 * member's role or settings changed. */
 	if (b->seen.next_ms == 0)
 		return;
-	utf8_copy(b->seen.label, sizeof(b->seen.label), json_path_or_empty(doc, "label"));
+	utf8_copy(b->seen.label, sizeof(b->seen.label),
+		json_path_or_empty(doc, MAINTAIN_FIELD_LABEL));
 	b->seen.known = true;
 	if (b->own_rival.ended_ms != 0 && b->seen.began_ms >= b->own_rival.ended_ms)
 		memset(&b->own_rival, 0, sizeof(b->own_rival));
-	utf8_copy(b->seen.missing, sizeof(b->seen.missing), json_path_or_empty(doc, "missing"));
+	utf8_copy(b->seen.missing, sizeof(b->seen.missing),
+		json_path_or_empty(doc, BACKUP_FIELD_MISSING));
 	json_decref(b->seen.backups);
-	b->seen.backups = json_incref(json_object_get(doc, "backups"));
-	b->seen.last_s = json_path_int(doc, "last");
-	b->seen.last_start_s = json_path_int(doc, "last_start");
-	copy_text(b->seen.damaged, doc, "damaged");
+	b->seen.backups = json_incref(json_object_get(doc, MAINTAIN_FIELD_BACKUPS));
+	b->seen.last_s = json_path_int(doc, MAINTAIN_FIELD_LAST);
+	b->seen.last_start_s = json_path_int(doc, MAINTAIN_FIELD_LAST_START);
+	copy_text(b->seen.damaged, doc, MAINTAIN_FIELD_DAMAGED);
 	utf8_copy(b->seen.false_segment, sizeof(b->seen.false_segment),
-		json_path_or_empty(doc, "false_segment"));
-	b->seen.foreign_timeline = json_path_int(doc, "foreign_timeline");
+		json_path_or_empty(doc, BACKUP_FIELD_FALSE_SEGMENT));
+	b->seen.foreign_timeline = json_path_int(doc, BACKUP_FIELD_FOREIGN_TIMELINE);
 	b->seen.lacks_backup = b->seen.last_s < b->seen.leader_last_s;
-	if (json_path_str(doc, "settings_error") != NULL)
+	if (json_path_str(doc, MAINTAIN_FIELD_SETTINGS_ERROR) != NULL)
 		log_warning("could not save the settings in the backup repository: %s",
-			json_path_str(doc, "settings_error"));
-	if (json_path_str(doc, "note_error") != NULL)
+			json_path_str(doc, MAINTAIN_FIELD_SETTINGS_ERROR));
+	if (json_path_str(doc, BACKUP_FIELD_NOTE_ERROR) != NULL)
 		log_warning("could not save the leader's timeline in the backup repository: %s",
-			json_path_str(doc, "note_error"));
-	if (json_path_str(doc, "missing") != NULL)
-		event(srv->g, EVENT_ARCHIVE_INCOMPLETE, .segment = json_path_str(doc, "missing"));
+			json_path_str(doc, BACKUP_FIELD_NOTE_ERROR));
+	if (json_path_str(doc, BACKUP_FIELD_MISSING) != NULL)
+		event(srv->g, EVENT_ARCHIVE_INCOMPLETE,
+			.segment = json_path_str(doc, BACKUP_FIELD_MISSING));
 }
 
 static void read_when_due(struct backup *b, bool primary)
@@ -157,10 +160,11 @@ static void read_when_due(struct backup *b, bool primary)
 	b->seen.began_ms = clock_boot_ms();
 	b->seen.began_wall_s = clock_wall_us() / 1000000;
 	b->seen.next_ms = b->seen.began_ms + READ_EVERY_MS;
-	json_auto_t *options = standby_leader
-				       ? json_pack("{s:s}", "upstream", srv->g->set.standby_host)
-				       : json_pack("{s:b}", "flush", b->own_rival.ended_ms != 0);
-	b->seen.job = backup_job(srv, "maintain", NULL, options, on_read, b);
+	json_auto_t *options =
+		standby_leader
+			? json_pack("{s:s}", MAINTAIN_OPTION_UPSTREAM, srv->g->set.standby_host)
+			: json_pack("{s:b}", MAINTAIN_OPTION_FLUSH, b->own_rival.ended_ms != 0);
+	b->seen.job = backup_job(srv, BACKUP_JOB_MAINTAIN, NULL, options, on_read, b);
 }
 
 void backup_suspend_expiry(struct server *srv, const char *why)
@@ -211,7 +215,7 @@ void backup_run_end(struct backup_run *run, json_t *result)
 	run->job = 0;
 	run->result = result;
 	bool ok = step_outcome_of(run->result) == STEP_OK;
-	copy_text(run->error, run->result, "error");
+	copy_text(run->error, run->result, STEP_FIELD_ERROR);
 	expiry_note_error(srv, run->error);
 	if (ok)
 		event(srv->g, EVENT_OPERATION_FINISHED, .operation = what, .duration_ms = took_ms);
@@ -220,12 +224,12 @@ void backup_run_end(struct backup_run *run, json_t *result)
 			.reason = run->error);
 	log_line(ok ? LOG_INFO : LOG_WARNING, "%s ended after_ms=%lld result=%s%s%s", what,
 		(long long)took_ms, ok ? "ok" : "failed", ok ? "" : ": ", run->error);
-	if (json_path_str(run->result, "future_moved_to") != NULL)
+	if (json_path_str(run->result, BACKUP_FIELD_FUTURE_MOVED_TO) != NULL)
 		log_warning("moved the backups that a wrong clock had dated in the future to %s",
-			json_path_str(run->result, "future_moved_to"));
-	if (json_path_str(run->result, "not_expired") != NULL)
-		log_warning(
-			"no old backup was deleted: %s", json_path_str(run->result, "not_expired"));
+			json_path_str(run->result, BACKUP_FIELD_FUTURE_MOVED_TO));
+	if (json_path_str(run->result, BACKUP_FIELD_NOT_EXPIRED) != NULL)
+		log_warning("no old backup was deleted: %s",
+			json_path_str(run->result, BACKUP_FIELD_NOT_EXPIRED));
 	b->retry_pause_ms = ok ? 0 : doubled(b->retry_pause_ms, RETRY_FIRST_MS, RETRY_LONGEST_MS);
 	b->retry_ms = clock_boot_ms() + b->retry_pause_ms;
 	b->seen.known = false;
@@ -256,7 +260,7 @@ static void on_run(struct host *h, const struct host_reply *r, void *arg)
 	json_t *result = backup_response(b->srv, r->data, r->data_len, r->text);
 	(void)h;
 	if (r->cancelled)
-		json_object_set_new(result, "error", json_string(cancel_reason(b->srv)));
+		json_object_set_new(result, STEP_FIELD_ERROR, json_string(cancel_reason(b->srv)));
 	if (step_outcome_of(result) != STEP_OK || !expiry_begin_after(b, result))
 		backup_run_end(run, result);
 }
@@ -283,10 +287,12 @@ const struct backup_run *backup_start(struct server *srv, const char *type)
 	struct backup_schedule schedule = schedule_of(b);
 	if (b->backup.job != 0)
 		return &b->backup;
-	json_auto_t *options = json_pack("{s:s*,s:I}", "type", type, "full_if_before",
-		(json_int_t)backup_full_if_before(&schedule, clock_wall_us() / 1000000));
+	json_auto_t *options =
+		json_pack("{s:s*,s:I}", BACKUP_OPTION_TYPE, type, BACKUP_OPTION_FULL_IF_BEFORE,
+			(json_int_t)backup_full_if_before(&schedule, clock_wall_us() / 1000000));
 	log_info("backup begins");
-	backup_run_begin(&b->backup, backup_job(srv, "backup", NULL, options, on_run, &b->backup));
+	backup_run_begin(
+		&b->backup, backup_job(srv, BACKUP_JOB_BACKUP, NULL, options, on_run, &b->backup));
 	stale_member(srv->g);
 	return &b->backup;
 }
@@ -328,7 +334,7 @@ void backup_follow(struct server *srv)
 	leader_history_follow(srv);
 	if (!srv->host.told || !srv->store->fresh)
 		return;
-	adopt(&b->backup, b->script.on ? BACKUP_SCRIPT_JOB : "pgregent-backup backup");
+	adopt(&b->backup, b->script.on ? BACKUP_SCRIPT_JOB : BACKUP_JOB_NAME(BACKUP_JOB_BACKUP));
 	cancel_unwanted(b);
 	expiry_follow(b);
 	backup_repository_note_move(srv);

@@ -4,6 +4,7 @@
 #pragma once
 #include "common/config/sections/backup.h"
 #include "common/model/archive_gate.h"
+#include "common/model/backup_steps.h"
 #include "common/model/cron.h"
 #include "common/model/restore.h"
 #include "worker/postgres/operations/lifecycle/control.h"

@@ -82,7 +82,7 @@ static void add_settings(struct server *srv, json_t *pg)
 	if (params_get(recovery, "restore_command") == NULL &&
 		params_get(parameters, "restore_command") == NULL)
 		ok = ok && params_set_new(recovery, "restore_command",
-				   step_command(srv, "fetch", " %f \"%p\""));
+				   step_command(srv, BACKUP_JOB_FETCH, " %f \"%p\""));
 	if (!ok)
 		log_error("could not apply the section backup: out of memory");
 	srv->backup->clones = json_array_size(json_object_get(pg, "create_replica_methods")) == 0 &&
@@ -92,7 +92,7 @@ static void add_settings(struct server *srv, json_t *pg)
 		return;
 	json_object_set_new(
 		pg, "create_replica_methods", json_pack("[s,s]", REPOSITORY_METHOD, "basebackup"));
-	json_object_set_new(pg, REPOSITORY_METHOD, method(srv, "clone"));
+	json_object_set_new(pg, REPOSITORY_METHOD, method(srv, BACKUP_JOB_CLONE));
 }
 
 /* A change of archive_mode would need a restart when the backups begin. */
@@ -134,7 +134,7 @@ void backup_configure(struct server *srv, json_t *postgresql)
 		return;
 	b->bootstrap = json_copy(json_object_get(srv->g->tree, "bootstrap"));
 	json_object_set_new(b->bootstrap, "method", json_string(REPOSITORY_METHOD));
-	json_object_set_new(b->bootstrap, REPOSITORY_METHOD, method(srv, "bootstrap"));
+	json_object_set_new(b->bootstrap, REPOSITORY_METHOD, method(srv, BACKUP_JOB_BOOTSTRAP));
 }
 
 const json_t *backup_bootstrap_peek(const struct server *srv)
@@ -174,8 +174,8 @@ static json_t *repository_of(
 		return json_object();
 	const char *dir = srv->g->welcome.runtime_dir;
 	json_auto_t *misread = backup_repository_misread(repo).options;
-	return json_pack("{s:s++,s:s,s:o*}", "config", dir, "/", file, "stanza", repo->stanza,
-		"misread_config",
+	return json_pack("{s:s++,s:s,s:o*}", REPO_FIELD_CONFIG, dir, "/", file, REPO_FIELD_STANZA,
+		repo->stanza, REPO_FIELD_MISREAD_CONFIG,
 		misread != NULL ? json_sprintf("%s/%s" BACKUP_MISREAD_SUFFIX, dir, file) : NULL);
 }
 
@@ -197,18 +197,22 @@ static json_t *request_of(const struct server *srv)
 	json_t *source = repository_of(srv, &set->source, "pgbackrest-source.conf");
 	json_object_update_new(source, backup_source_request(set));
 	json_t *request = json_pack("{s:s,s:s,s:s?,s:s,s:o,s:o,s:s,s:I,s:I,s:I,s:I,s:o,s:s}",
-		"data_dir", srv->pg.data_dir, "runtime_dir", srv->g->welcome.runtime_dir, "program",
-		json_path_text(srv->g->tree, "backup.program"), "postgres",
+		STEP_REQUEST_DATA_DIR, srv->pg.data_dir, STEP_REQUEST_RUNTIME_DIR,
+		srv->g->welcome.runtime_dir, BACKUP_REQUEST_PROGRAM,
+		json_path_text(srv->g->tree, "backup.program"), BACKUP_REQUEST_POSTGRES,
 		pgctx_program(&srv->pg, "postgres", postgres, sizeof(postgres)) ? postgres : "",
-		"own", repository_of(srv, &set->own, "pgbackrest.conf"), "source", source,
-		"system_id", c != NULL && cluster_init_valid(c) ? c->init : "", "timeline",
-		(json_int_t)(c != NULL ? leader_timeline(srv) : 0), "taken_timeline",
-		(json_int_t)(c != NULL ? cluster_known_timeline(c) : 0), "timeout",
-		(json_int_t)set->timeout_s, "fetch_timeout", (json_int_t)set->fetch_timeout_s,
-		"settings", replay_settings(&srv->pg), "superuser",
+		BACKUP_REQUEST_OWN, repository_of(srv, &set->own, "pgbackrest.conf"),
+		BACKUP_REQUEST_SOURCE, source, BACKUP_REQUEST_SYSTEM_ID,
+		c != NULL && cluster_init_valid(c) ? c->init : "", BACKUP_REQUEST_TIMELINE,
+		(json_int_t)(c != NULL ? leader_timeline(srv) : 0), BACKUP_REQUEST_TAKEN_TIMELINE,
+		(json_int_t)(c != NULL ? cluster_known_timeline(c) : 0), BACKUP_REQUEST_TIMEOUT_S,
+		(json_int_t)set->timeout_s, BACKUP_REQUEST_FETCH_TIMEOUT_S,
+		(json_int_t)set->fetch_timeout_s, BACKUP_REQUEST_SETTINGS,
+		replay_settings(&srv->pg), BACKUP_REQUEST_SUPERUSER,
 		superuser != NULL ? superuser : "");
-	json_object_set_new(request, "member", json_string(srv->g->welcome.name));
-	json_object_set_new(request, "standby_cluster", json_boolean(srv->g->set.standby_cluster));
+	json_object_set_new(request, BACKUP_REQUEST_MEMBER, json_string(srv->g->welcome.name));
+	json_object_set_new(
+		request, BACKUP_REQUEST_STANDBY_CLUSTER, json_boolean(srv->g->set.standby_cluster));
 	backup_repository_describe(srv, request);
 	return request;
 }
@@ -261,11 +265,12 @@ static bool write_settings(struct server *srv)
 	const json_t *tree = srv->g->tree;
 	json_auto_t *doc = saved_settings_describe(
 		tree, srv->g->dynamic, json_object_get(srv->pg.pg, "parameters"));
-	json_object_set_new(doc, "config_dir", json_string(srv->pg.config_dir));
+	json_object_set_new(doc, OWN_SETTINGS_FIELD_CONFIG_DIR, json_string(srv->pg.config_dir));
 	if (json_is_true(json_path(tree, "raft.managed")))
-		json_object_set(doc, "state_dir", json_path(tree, "raft.data_dir"));
+		json_object_set(
+			doc, OWN_SETTINGS_FIELD_STATE_DIR, json_path(tree, "raft.data_dir"));
 	AUTO_FREE char *text = doc != NULL ? json_compact(doc) : NULL;
-	return write_file(srv, "settings.json", text);
+	return write_file(srv, OWN_SETTINGS_FILE, text);
 }
 
 void backup_write_files(struct server *srv)
@@ -277,7 +282,7 @@ void backup_write_files(struct server *srv)
 	AUTO_FREE char *text = request != NULL ? json_compact(request) : NULL;
 	b->files_written = write_confs(srv, &b->set.own, "pgbackrest.conf") &&
 			   write_confs(srv, &b->set.source, "pgbackrest-source.conf") &&
-			   write_file(srv, "backup.json", text) && write_settings(srv);
+			   write_file(srv, BACKUP_REQUEST_FILE, text) && write_settings(srv);
 }
 
 bool backup_prepare_clone(struct server *srv)
@@ -300,8 +305,8 @@ void backup_pause_fetch(struct server *srv, bool pause)
 	char path[LIMIT_PATH + 16];
 	if (!backup_configured(srv))
 		return;
-	snprintf(path, sizeof(path), "%s/fetch.paused", srv->g->welcome.runtime_dir);
-	srv->backup->fetch_paused = pause && write_file(srv, "fetch.paused", "");
+	snprintf(path, sizeof(path), "%s/" BACKUP_FETCH_PAUSED_FILE, srv->g->welcome.runtime_dir);
+	srv->backup->fetch_paused = pause && write_file(srv, BACKUP_FETCH_PAUSED_FILE, "");
 	if (!pause)
 		unlink(path);
 }
@@ -320,12 +325,13 @@ void backup_command(struct server *srv, const char *step, const struct restore *
 	json_object_set_new(local, "application_name", json_string("pgregent backup"));
 	json_auto_t *request = request_of(srv);
 	json_object_update_new(request,
-		json_pack("{s:o,s:b,s:o?,s:o?,s:O?}", "local", local, "primary",
-			backup_is_primary(srv), "upgrade", u != NULL ? pgu_encode(u) : NULL,
-			RESTORE_FIELD_RESTORE, restore != NULL ? restore_encode(restore) : NULL,
-			"options", options));
+		json_pack("{s:o,s:b,s:o?,s:o?,s:O?}", STEP_REQUEST_LOCAL, local,
+			BACKUP_REQUEST_PRIMARY, backup_is_primary(srv), STEP_REQUEST_UPGRADE,
+			u != NULL ? pgu_encode(u) : NULL, RESTORE_FIELD_RESTORE,
+			restore != NULL ? restore_encode(restore) : NULL, STEP_REQUEST_OPTIONS,
+			options));
 	AUTO_FREE char *text = request != NULL ? json_compact(request) : NULL;
-	host_cmd_env(out, "PGREGENT_BACKUP", text != NULL ? text : "");
+	host_cmd_env(out, BACKUP_REQUEST_VARIABLE, text != NULL ? text : "");
 }
 
 /* pgregent-backup enforces its own timeouts. This longer one lets the supervisor kill a hung
@@ -340,9 +346,10 @@ uint64_t backup_job_with_grace(struct server *srv, const char *step, const struc
 {
 	struct host_cmd cmd = HOST_CMD_INIT;
 	char name[32];
-	if (backup_scripted(srv) && (str_eq(step, "backup") || str_eq(step, "maintain")))
+	if (backup_scripted(srv) &&
+		(str_eq(step, BACKUP_JOB_BACKUP) || str_eq(step, BACKUP_JOB_MAINTAIN)))
 		return backup_script_job(srv, step, fn, arg);
-	snprintf(name, sizeof(name), "pgregent-backup %s", step);
+	snprintf(name, sizeof(name), BACKUP_JOB_NAME("%s"), step);
 	backup_command(srv, step, restore, options, &cmd);
 	uint64_t job = host_job(&srv->host, name, &cmd, "/", JOB_KEEP_STDOUT | JOB_DIES_WITH_US,
 		backup_job_timeout_ms(srv), grace_ms, fn, arg);
@@ -361,7 +368,8 @@ uint64_t backup_job(struct server *srv, const char *step, const struct restore *
 /* Reads and deletes the file that doc names as its "response_file". False if there is none. */
 static bool take_response_file(const struct server *srv, const json_t *doc, struct buf *out)
 {
-	const char *name = json_path_text(doc, "response_file"), *dir = srv->g->welcome.runtime_dir;
+	const char *name = json_path_text(doc, BACKUP_FIELD_RESPONSE_FILE),
+		   *dir = srv->g->welcome.runtime_dir;
 	char path[LIMIT_PATH];
 	struct err err = ERR_INIT;
 	if (name == NULL || strchr(name, '/') != NULL)
@@ -386,7 +394,7 @@ static json_t *whole_response(const struct server *srv, json_t *doc)
 bool backup_long_response(const struct server *srv, const char *output, size_t len, struct buf *out)
 {
 	json_auto_t *doc = step_response("pgregent-backup", output, len, "");
-	return json_is_true(json_object_get(doc, "response_ok")) &&
+	return json_is_true(json_object_get(doc, BACKUP_FIELD_RESPONSE_OK)) &&
 	       take_response_file(srv, doc, out);
 }
 
@@ -397,8 +405,8 @@ json_t *backup_response(
 	json_t *doc = step_response(
 		backup_scripted(srv) ? "WAL-G" : "pgregent-backup", output, len, errors);
 	doc = whole_response(srv, doc);
-	const char *error = json_path_str(doc, "error");
+	const char *error = json_path_str(doc, STEP_FIELD_ERROR);
 	secrets_mask(srv->g->tree, error != NULL ? error : "out of memory", &masked);
-	json_object_set_new(doc, "error", json_string(buf_str(&masked)));
+	json_object_set_new(doc, STEP_FIELD_ERROR, json_string(buf_str(&masked)));
 	return doc;
 }

@@ -55,21 +55,25 @@ void backup_repository_describe(const struct server *srv, json_t *request)
 	const json_t *options = srv->backup->set.own.options;
 	char place[REPOSITORY_PLACE_BYTES];
 	place_of(&srv->backup->set.own, place);
-	json_object_set_new(request, "place", json_string(place));
-	json_object_set_new(request, "interval", json_integer(srv->backup->set.interval_s));
-	json_object_set_new(request, "stanza_pending", json_boolean(!stanza_is_current(srv)));
+	json_object_set_new(request, BACKUP_REQUEST_PLACE, json_string(place));
+	json_object_set_new(
+		request, BACKUP_REQUEST_INTERVAL_S, json_integer(srv->backup->set.interval_s));
+	json_object_set_new(
+		request, BACKUP_REQUEST_STANZA_PENDING, json_boolean(!stanza_is_current(srv)));
 	if (json_object_get(options, "repo1-type") == NULL &&
 		json_object_get(options, "repo1-host") == NULL)
-		json_object_set(request, "directory", json_object_get(options, "repo1-path"));
+		json_object_set(
+			request, BACKUP_REQUEST_DIRECTORY, json_object_get(options, "repo1-path"));
 	if (known != NULL)
-		json_object_set_new(request, "remembered",
-			json_pack("{s:s,s:s}", "place", known->place, "backup", known->backup));
+		json_object_set_new(request, BACKUP_REQUEST_REMEMBERED,
+			json_pack("{s:s,s:s}", REMEMBERED_FIELD_PLACE, known->place,
+				REMEMBERED_FIELD_BACKUP, known->backup));
 	/* A site gets another system identifier when it is built again after a major upgrade. */
 	const struct cluster *c = srv->store->c;
 	if (known == NULL && c != NULL && json_path(srv->g->tree, "raft.site") != NULL &&
 		str_eq(c->repository.place, place))
-		json_object_set_new(
-			request, "former_system_id", json_string(c->repository.system_id));
+		json_object_set_new(request, BACKUP_REQUEST_FORMER_SYSTEM_ID,
+			json_string(c->repository.system_id));
 }
 
 static void on_written(const struct dcs_event *e, void *arg)
@@ -143,7 +147,8 @@ static void on_move_noted(struct host *h, const struct host_reply *r, void *arg)
 	(void)h;
 	srv->backup->former_job = 0;
 	/* The error is left out, because it may show a secret that the agent no longer knows. */
-	if (step_outcome_of(doc) != STEP_OK || json_object_get(doc, "note_error") != NULL)
+	if (step_outcome_of(doc) != STEP_OK ||
+		json_object_get(doc, BACKUP_FIELD_NOTE_ERROR) != NULL)
 		log_warning("could not note in the former backup repository that it has ended: "
 			    "pgregent init --from-backup will not warn of that");
 	for (unsigned i = 0; i < ARRAY_LEN(suffixes); i++) {
@@ -165,13 +170,14 @@ void backup_repository_note_move(struct server *srv)
 		return;
 	if (backup_configured(srv))
 		place_of(&b->set.own, place);
-	json_auto_t *options = json_pack("{s:o,s:s}", "former",
-		other_leads ? NULL : backup_write_repository(srv, &b->former, FORMER_CONF), "to",
-		place);
+	json_auto_t *options = json_pack("{s:o,s:s}", MOVE_OPTION_FORMER,
+		other_leads ? NULL : backup_write_repository(srv, &b->former, FORMER_CONF),
+		MOVE_OPTION_TO, place);
 	json_decref(b->former.options);
 	b->former.options = NULL;
 	if (options != NULL)
-		b->former_job = backup_job(srv, "note-move", NULL, options, on_move_noted, srv);
+		b->former_job =
+			backup_job(srv, BACKUP_JOB_NOTE_MOVE, NULL, options, on_move_noted, srv);
 }
 
 void backup_repository_replaced(struct server *srv)

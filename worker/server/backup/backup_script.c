@@ -57,7 +57,7 @@ uint64_t backup_script_job(struct server *srv, const char *step, host_fn fn, voi
 		{ "user", "PGUSER_SUPERUSER" }, { "password", "PGPASSWORD" } };
 	const struct pgctx *p = &srv->pg;
 	struct host_cmd cmd = HOST_CMD_INIT;
-	bool backup = str_eq(step, "backup");
+	bool backup = str_eq(step, BACKUP_JOB_BACKUP);
 	char timeline[24];
 	snprintf(timeline, sizeof(timeline), "%lld", (long long)srv->probe.facts.timeline);
 	host_cmd_arg(&cmd, CONTAINER_BACKUP_SCRIPT);

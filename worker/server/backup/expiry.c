@@ -56,21 +56,23 @@ static uint64_t start_job(struct backup *b, const char *newest, host_fn fn)
 	const struct restore *restore = restore_peek(b->srv->store->c);
 	bool can_undo = restore != NULL && any_keeps_old_data(b->srv);
 	b->expiring = b->set.retention;
-	json_auto_t *options = json_pack("{s:s,s:I,s:I,s:I}", "after", newest, "count",
-		(json_int_t)b->expiring.count, "span", (json_int_t)b->expiring.span_s,
-		"restored_at", (json_int_t)(can_undo ? restore->data_id / 1000 : 0));
-	return backup_job(b->srv, "expire", NULL, options, fn, b);
+	json_auto_t *options = json_pack("{s:s,s:I,s:I,s:I}", EXPIRE_OPTION_AFTER, newest,
+		EXPIRE_OPTION_COUNT, (json_int_t)b->expiring.count, EXPIRE_OPTION_SPAN_S,
+		(json_int_t)b->expiring.span_s, EXPIRE_OPTION_RESTORED_AT,
+		(json_int_t)(can_undo ? restore->data_id / 1000 : 0));
+	return backup_job(b->srv, BACKUP_JOB_EXPIRE, NULL, options, fn, b);
 }
 
 /* Returns why the job has deleted nothing, or NULL. */
 static const char *take_response(struct backup *b, const json_t *doc, bool cancelled)
 {
-	if (json_path_str(doc, "evidence") != NULL)
-		log_info("expiry of backups was decided on %s", json_path_str(doc, "evidence"));
+	if (json_path_str(doc, EXPIRE_FIELD_EVIDENCE) != NULL)
+		log_info("expiry of backups was decided on %s",
+			json_path_str(doc, EXPIRE_FIELD_EVIDENCE));
 	utf8_copy(b->expiry_error, sizeof(b->expiry_error),
-		cancelled ? "" : json_path_or_empty(doc, "error"));
+		cancelled ? "" : json_path_or_empty(doc, STEP_FIELD_ERROR));
 	if (b->expiry_error[0] == '\0')
-		return json_path_str(doc, "not_expired");
+		return json_path_str(doc, BACKUP_FIELD_NOT_EXPIRED);
 	log_warning("could not remove the expired backups: %s", b->expiry_error);
 	return b->expiry_error;
 }
@@ -86,7 +88,7 @@ static void on_expired(struct host *h, const struct host_reply *r, void *arg)
 	(void)h;
 	b->taken = NULL;
 	if (why_not != NULL)
-		json_object_set_new(result, "not_expired", json_string(why_not));
+		json_object_set_new(result, BACKUP_FIELD_NOT_EXPIRED, json_string(why_not));
 	backup_run_end(&b->backup, result);
 }
 
@@ -95,16 +97,18 @@ bool expiry_begin_after(struct backup *b, json_t *result)
 	struct evidence e = { 0 };
 	struct err err = ERR_INIT;
 	int64_t now_ms = clock_boot_ms();
-	const char *label = json_path_text(result, "backup.label");
+	const char *label =
+		json_path_text(result, FIELD_IN(BACKUP_FIELD_BACKUP, ENTRY_FIELD_LABEL));
 	if (b->retention_doubt[0] != '\0' && backup_configured(b->srv))
-		json_object_set_new(result, "not_expired", json_string(b->retention_doubt));
+		json_object_set_new(
+			result, BACKUP_FIELD_NOT_EXPIRED, json_string(b->retention_doubt));
 	if (!may_expire(b))
 		return false;
 	if (label != NULL)
 		evidence_add(&e, EVIDENCE_BACKED_UP, now_ms, "%s", label);
 	add_setting(&e, b, now_ms);
 	if (!evidence_permits(&e, IRREVERSIBLE_EXPIRE, now_ms, &err)) {
-		json_object_set_new(result, "not_expired", json_string(err.text));
+		json_object_set_new(result, BACKUP_FIELD_NOT_EXPIRED, json_string(err.text));
 		return false;
 	}
 	b->taken = result;
@@ -173,7 +177,8 @@ void expiry_follow(struct backup *b)
 {
 	struct host *host = &b->srv->host;
 	/* Nothing tells by which settings the previous worker began an expiry. */
-	uint64_t orphan = host_job_adopt(host, "pgregent-backup expire", on_abandoned, NULL);
+	uint64_t orphan =
+		host_job_adopt(host, BACKUP_JOB_NAME(BACKUP_JOB_EXPIRE), on_abandoned, NULL);
 	if (orphan != 0)
 		host_job_cancel(host, orphan);
 	if (b->room.job == 0) {

@@ -110,9 +110,10 @@ static bool write_summary(struct server *srv, const struct history_summary *s)
 		str_from_lsn(srv->store->c->history[i].lsn, lsn);
 		buf_addf(&rows, "%lld\t%s\n", (long long)srv->store->c->history[i].timeline, lsn);
 	}
-	json_auto_t *doc = json_pack("{s:s,s:I,s:I,s:i,s:s,s:s,s:s}", "system_id", s->system_id,
-		"timeline", (json_int_t)s->timeline, "reserved", (json_int_t)s->reserved, "role",
-		(int)s->role, "rows", buf_str(&rows), "false_from", s->false_from, "unwritten_from",
+	json_auto_t *doc = json_pack("{s:s,s:I,s:I,s:i,s:s,s:s,s:s}", GATE_FIELD_SYSTEM_ID,
+		s->system_id, GATE_FIELD_TIMELINE, (json_int_t)s->timeline, GATE_FIELD_RESERVED,
+		(json_int_t)s->reserved, GATE_FIELD_ROLE, (int)s->role, GATE_FIELD_ROWS,
+		buf_str(&rows), GATE_FIELD_FALSE_FROM, s->false_from, GATE_FIELD_UNWRITTEN_FROM,
 		s->unwritten_from);
 	AUTO_FREE char *text = doc != NULL && !rows.failed ? json_compact(doc) : NULL;
 	if (text != NULL && runfile_write(srv->g->welcome.runtime_dir, LEADER_HISTORY_FILE, text,
@@ -185,6 +186,7 @@ int64_t leader_history_unknown_timeline(const struct server *srv)
 					       UNKNOWN_TIMELINES_FILE, &text, &err) != ERR_OK)
 		return 0;
 	json_auto_t *doc = json_read_str(buf_str(&text));
-	return str_eq(json_path_str(doc, "system_id"), srv->system_id) ? json_path_int(doc, "last")
-								       : 0;
+	return str_eq(json_path_str(doc, GATE_FIELD_SYSTEM_ID), srv->system_id)
+		       ? json_path_int(doc, GATE_FIELD_LAST)
+		       : 0;
 }

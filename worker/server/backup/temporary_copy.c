@@ -18,9 +18,9 @@ enum copy_step { COPY_STEP_NONE = 0, COPY_STEP_RESTORE, COPY_STEP_SERVE, COPY_ST
 static const struct {
 	const char *name, *job;
 } steps[] = {
-	[COPY_STEP_RESTORE] = { COPY_JOB_RESTORE, "pgregent-backup " COPY_JOB_RESTORE },
-	[COPY_STEP_SERVE] = { COPY_JOB_SERVE, "pgregent-backup " COPY_JOB_SERVE },
-	[COPY_STEP_REMOVE] = { COPY_JOB_REMOVE, "pgregent-backup " COPY_JOB_REMOVE },
+	[COPY_STEP_RESTORE] = { COPY_JOB_RESTORE, BACKUP_JOB_NAME(COPY_JOB_RESTORE) },
+	[COPY_STEP_SERVE] = { COPY_JOB_SERVE, BACKUP_JOB_NAME(COPY_JOB_SERVE) },
+	[COPY_STEP_REMOVE] = { COPY_JOB_REMOVE, BACKUP_JOB_NAME(COPY_JOB_REMOVE) },
 };
 
 struct temporary_copy {
@@ -128,7 +128,7 @@ static void on_ended(struct host *h, const struct host_reply *r, void *arg)
 {
 	struct temporary_copy *t = arg;
 	json_auto_t *response = backup_response(t->srv, r->data, r->data_len, r->text);
-	const char *error = json_path_text(response, "error");
+	const char *error = json_path_text(response, STEP_FIELD_ERROR);
 	enum copy_step step = t->running;
 	(void)h;
 	t->running = COPY_STEP_NONE;

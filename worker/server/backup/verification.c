@@ -10,7 +10,6 @@
 #include "common/core/str.h"
 #include "common/core/utf8.h"
 #include "common/ext/json.h"
-#include "common/model/verification.h"
 #include "worker/server/backup/temporary_copy.h"
 #include "worker/server/cluster_ops/pg_upgrade.h"
 #include "worker/server/operations.h"
@@ -53,7 +52,7 @@ static void changed(struct server *srv)
 
 static uint64_t start_step(struct verification *v, const char *step, host_fn fn)
 {
-	json_auto_t *options = json_pack("{s:s}", "member", v->srv->pg.name);
+	json_auto_t *options = json_pack("{s:s}", VERIFY_OPTION_MEMBER, v->srv->pg.name);
 	return backup_job_with_grace(v->srv, step, NULL, options, GRACE_MS, fn, v);
 }
 
@@ -129,13 +128,13 @@ static void notice_changes(struct verification *v)
 
 static void note_verdict(struct verification *v, const json_t *result, bool automatic)
 {
-	const char *verdict = json_path_str(result, "verdict");
-	const char *unrecorded = json_path_str(result, "unrecorded");
+	const char *verdict = json_path_str(result, VERIFY_FIELD_VERDICT);
+	const char *unrecorded = json_path_str(result, VERIFY_FIELD_UNRECORDED);
 	v->last.verdict = step_outcome_of(result) == STEP_OK		   ? RUN_GOOD
 			  : str_eq(verdict, VERIFY_IMPOSSIBLE)		   ? RUN_IMPOSSIBLE
 			  : str_eq(verdict, VERIFY_POSTPONED) && automatic ? RUN_POSTPONED
 									   : RUN_FAILED;
-	utf8_copy(v->last.error, sizeof(v->last.error), json_path_str(result, "error"));
+	utf8_copy(v->last.error, sizeof(v->last.error), json_path_str(result, STEP_FIELD_ERROR));
 	if (v->last.verdict != RUN_GOOD || unrecorded == NULL)
 		return;
 	/* Treat a success that could not be written to the repository as a failure, so that the
@@ -210,7 +209,7 @@ static void on_manual(struct host *h, const struct host_reply *r, void *arg)
 	run->job = 0;
 	run->result = take_result(v, r);
 	if (r->cancelled)
-		json_object_set_new(run->result, "error",
+		json_object_set_new(run->result, STEP_FIELD_ERROR,
 			json_string(backup_configured(v->srv)
 					    ? "it was cancelled: the agent stops"
 					    : "it was cancelled: the section backup was removed"));
@@ -228,7 +227,7 @@ static void on_cleaned(struct host *h, const struct host_reply *r, void *arg)
 	v->clean_at_ms = done ? 0 : clock_boot_ms() + (r->cancelled ? 0 : READ_EVERY_MS);
 	if (!done && !r->cancelled)
 		log_warning("could not remove the scratch copy of a verification: %s",
-			json_path_str(doc, "error"));
+			json_path_str(doc, STEP_FIELD_ERROR));
 }
 
 void verification_give_way(struct server *srv)
@@ -244,7 +243,8 @@ const struct backup_run *verification_start(struct server *srv)
 	struct backup_run *run = &srv->backup->verify;
 	verification_give_way(srv);
 	if (run->job == 0)
-		backup_run_begin(run, start_step(srv->backup->verification, "verify", on_manual));
+		backup_run_begin(
+			run, start_step(srv->backup->verification, BACKUP_JOB_VERIFY, on_manual));
 	return run;
 }
 
@@ -252,8 +252,8 @@ const struct backup_run *verification_start(struct server *srv)
 
 static void adopt_jobs(struct verification *v)
 {
-	static const char manual[] = "pgregent-backup verify";
-	static const char automatic[] = "pgregent-backup autoverify";
+	static const char manual[] = BACKUP_JOB_NAME(BACKUP_JOB_VERIFY);
+	static const char automatic[] = BACKUP_JOB_NAME(BACKUP_JOB_AUTOVERIFY);
 	struct backup_run *run = &v->srv->backup->verify;
 	struct host *h = &v->srv->host;
 	if (run->job == 0 && host_job_there(h, manual))
@@ -288,7 +288,7 @@ static enum verify_offer offer_of(const struct verification *v)
 	const struct server *srv = v->srv;
 	bool waits = clock_boot_ms() < v->retry_at_ms;
 	bool lacks_backup = v->record.current && v->record.last_backup_s != 0 &&
-			    verification_recorded(v, "oldest_ms") == 0;
+			    verification_recorded(v, VERIFIED_FIELD_OLDEST_MS) == 0;
 	if (srv->backup->verify.job != 0 || (v->job != 0 && v->job_kind == VERIFY_JOB_RUN))
 		return OFFER_RUNNING;
 	if (srv->backup->set.verify_interval_s == 0 || v->record.failed || lacks_backup ||
@@ -303,14 +303,14 @@ static void start_next_job(struct verification *v, bool steady)
 	int64_t now_ms = clock_boot_ms();
 	bool user_runs = v->srv->backup->verify.job != 0;
 	if (v->clean_at_ms != 0 && now_ms >= v->clean_at_ms && !user_runs) {
-		job_begins(v, VERIFY_JOB_CLEAN, start_step(v, "verify-clean", on_cleaned));
+		job_begins(v, VERIFY_JOB_CLEAN, start_step(v, BACKUP_JOB_VERIFY_CLEAN, on_cleaned));
 	} else if (steady && now_ms >= v->record.next_ms) {
 		v->record.next_ms = now_ms + READ_EVERY_MS;
-		job_begins(v, VERIFY_JOB_STATE, start_step(v, "verify-state", on_state));
+		job_begins(v, VERIFY_JOB_STATE, start_step(v, BACKUP_JOB_VERIFY_STATE, on_state));
 	} else if (steady && now_ms >= v->calm_at_ms && v->offer == OFFER_AVAILABLE &&
 		   verification_is_due(v)) {
 		log_info(OPERATION " begins");
-		job_begins(v, VERIFY_JOB_RUN, start_step(v, "autoverify", on_automatic));
+		job_begins(v, VERIFY_JOB_RUN, start_step(v, BACKUP_JOB_AUTOVERIFY, on_automatic));
 	}
 }
 

@@ -3,6 +3,7 @@
  * the repository; member keys only say who is available and who has just finished. Two members that
  * start at once waste some work, and harm nothing. Worker process. */
 #pragma once
+#include "common/model/verification.h"
 #include "worker/server/backup/backup.h"
 
 /* A member's availability for a verification, as published in its member key. */

@@ -34,19 +34,19 @@ static int64_t age_ms(const struct verification *v, const char *key)
 /* A verification is also due if a wrong clock has dated the last success far in the future. */
 bool verification_is_due(const struct verification *v)
 {
-	int64_t age = age_ms(v, "succeeded_ms");
+	int64_t age = age_ms(v, VERIFIED_FIELD_SUCCEEDED_MS);
 	return interval_ms(v) != 0 && v->record.current && v->record.last_backup_s != 0 &&
-	       verification_recorded(v, "oldest_ms") != 0 &&
+	       verification_recorded(v, VERIFIED_FIELD_OLDEST_MS) != 0 &&
 	       (age >= interval_ms(v) || age < -GRACE_MAX_MS ||
-		       verification_recorded(v, "failed_ms") != 0);
+		       verification_recorded(v, VERIFIED_FIELD_FAILED_MS) != 0);
 }
 
 int64_t verification_overdue_ms(const struct verification *v)
 {
 	int64_t grace_ms = interval_ms(v) < GRACE_MAX_MS ? interval_ms(v) : GRACE_MAX_MS;
-	bool never = verification_recorded(v, "succeeded_ms") == 0;
-	int64_t age = age_ms(v, never ? "oldest_ms" : "succeeded_ms");
-	if (interval_ms(v) == 0 || verification_recorded(v, "oldest_ms") == 0)
+	bool never = verification_recorded(v, VERIFIED_FIELD_SUCCEEDED_MS) == 0;
+	int64_t age = age_ms(v, never ? VERIFIED_FIELD_OLDEST_MS : VERIFIED_FIELD_SUCCEEDED_MS);
+	if (interval_ms(v) == 0 || verification_recorded(v, VERIFIED_FIELD_OLDEST_MS) == 0)
 		return 0;
 	return age > grace_ms + (never ? 0 : interval_ms(v)) ? age : 0;
 }
@@ -126,22 +126,23 @@ void verification_describe_metrics(const struct server *srv, json_t *out)
 {
 	const struct verification *v = srv->backup->verification;
 	if (v->record.doc != NULL)
-		json_object_update_new(
-			out, json_pack("{s:I,s:I}", "verified",
-				     (json_int_t)verification_recorded(v, "succeeded_ms") / 1000,
-				     "verify_interval", (json_int_t)interval_ms(v) / 1000));
+		json_object_update_new(out,
+			json_pack("{s:I,s:I}", "verified",
+				(json_int_t)verification_recorded(v, VERIFIED_FIELD_SUCCEEDED_MS) /
+					1000,
+				"verify_interval", (json_int_t)interval_ms(v) / 1000));
 }
 
 json_t *verification_report(const struct server *srv)
 {
 	struct verification *v = srv->backup->verification;
-	int64_t succeeded_ms = verification_recorded(v, "succeeded_ms");
+	int64_t succeeded_ms = verification_recorded(v, VERIFIED_FIELD_SUCCEEDED_MS);
 	if (!backup_configured(srv) || v->record.doc == NULL)
 		return json_null();
 	verification_read_keys(v);
 	return json_pack("{s:o,s:s?,s:s?,s:s?,s:I}", "last_success",
 		succeeded_ms != 0 ? status_time(succeeded_ms * 1000) : json_null(), "backup",
-		json_path_str(v->record.doc, "backup"), "member",
-		json_path_str(v->record.doc, "member"), "running_on", running_on(v), "interval_ms",
-		(json_int_t)interval_ms(v));
+		json_path_str(v->record.doc, VERIFIED_FIELD_BACKUP), "member",
+		json_path_str(v->record.doc, VERIFIED_FIELD_MEMBER), "running_on", running_on(v),
+		"interval_ms", (json_int_t)interval_ms(v));
 }

@@ -77,7 +77,7 @@ static void on_side_job(struct host *h, const struct host_reply *r, void *arg)
 	const struct op_kind *kind = d->tracker.kind;
 	unsigned step = d->tracker.side.step;
 	json_auto_t *doc = d->effects->response(d->srv, r->data, r->data_len, r->text);
-	const char *error = json_path_str(doc, "error");
+	const char *error = json_path_str(doc, STEP_FIELD_ERROR);
 	(void)h;
 	bool used = op_side_job_ended(
 		&d->tracker, step_outcome_of(doc), r->cancelled, error, clock_boot_ms());

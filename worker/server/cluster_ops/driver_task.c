@@ -120,7 +120,8 @@ void op_task_finish_job(struct op_task *t)
 	json_auto_t *doc =
 		d->effects->response(d->srv, t->co.data.data, t->co.data.len, t->co.note);
 	enum step_outcome outcome = step_outcome_of(doc);
-	const char *text = json_path_str(doc, outcome == STEP_OK ? "done" : "error");
+	const char *text =
+		json_path_str(doc, outcome == STEP_OK ? STEP_FIELD_DONE : STEP_FIELD_ERROR);
 	bool used = end(t, outcome, text != NULL ? text : d->tracker.kind->steps[t->step].mode);
 	d->effects->job_ended(d, t->step, used ? doc : NULL);
 }

@@ -146,10 +146,10 @@ static void on_located(struct host *h, const struct host_reply *r, void *arg)
 	pgu->locate_again_ms =
 		step_outcome_of(doc) == STEP_OK ? 0 : clock_boot_ms() + LOCATE_AGAIN_MS;
 	if (step_outcome_of(doc) == STEP_OK)
-		pgctx_set_programs(&pgu->srv->pg, json_object_get(doc, "programs"));
+		pgctx_set_programs(&pgu->srv->pg, json_object_get(doc, PGU_FIELD_PROGRAMS));
 	else
 		log_warning("could not look for the programs of PostgreSQL: %s",
-			json_path_str(doc, "error"));
+			json_path_str(doc, STEP_FIELD_ERROR));
 	turn_want(pgu->srv->g, "programs located");
 }
 
@@ -172,8 +172,8 @@ static void locate(struct pgu *pgu, const struct pg_upgrade *u)
 	if (due && !pgu->locating) {
 		struct host_cmd cmd = HOST_CMD_INIT;
 		memcpy(pgu->located_for, wanted, sizeof(wanted));
-		json_auto_t *options = json_pack("{s:i}", "major", (int)rebuilt);
-		pgu_command(srv, "locate", u, options, &cmd);
+		json_auto_t *options = json_pack("{s:i}", PGU_OPTION_MAJOR, (int)rebuilt);
+		pgu_command(srv, PGU_JOB_LOCATE, u, options, &cmd);
 		pgu->locating = true;
 		host_job(&srv->host, "find programs", &cmd, "/", JOB_KEEP_STDOUT | JOB_DIES_WITH_US,
 			LOCATE_MS, GRACE_MS, on_located, pgu);

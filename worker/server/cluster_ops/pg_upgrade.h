@@ -1,6 +1,7 @@
 /* Carries out this member's part of a major upgrade by running pgregent-pgupgrade. The decisions
  * are made in worker/ha/cluster_ops/pg_upgrade_rules.c. Worker process. */
 #pragma once
+#include "common/model/pg_upgrade_steps.h"
 #include "worker/server/cluster_ops/driver.h"
 
 struct pgu {

@@ -67,14 +67,14 @@ static json_t *new_parameters(const struct pgctx *p, int32_t major)
 json_t *pgu_check_options(const struct server *srv, const struct pg_upgrade *u, const json_t *body)
 {
 	const struct pg_upgrade *earlier = pgu_peek(srv->store->c);
-	return json_pack("{s:b,s:b,s:b,s:o,s:s?,s:o?,s:o?}", "commit_module",
-		commit_module_is_wanted(srv->pg.set->protect_commits, u->to), "skip_trial",
-		json_is_true(json_object_get(body, "skip_trial")), "archive_ready",
-		json_is_true(json_object_get(body, "archive_ready")), "parameters",
-		new_parameters(&srv->pg, u->to), "custom_conf",
-		json_path_text(srv->pg.pg, "custom_conf"), "earlier",
-		earlier != NULL ? pgu_encode(earlier) : NULL, "backup",
-		backup_configured(srv) ? json_pack("{s:s?}", "program",
+	return json_pack("{s:b,s:b,s:b,s:o,s:s?,s:o?,s:o?}", PGU_OPTION_COMMIT_MODULE,
+		commit_module_is_wanted(srv->pg.set->protect_commits, u->to), PGU_OPTION_SKIP_TRIAL,
+		json_is_true(json_object_get(body, "skip_trial")), PGU_OPTION_ARCHIVE_READY,
+		json_is_true(json_object_get(body, "archive_ready")), PGU_OPTION_PARAMETERS,
+		new_parameters(&srv->pg, u->to), PGU_OPTION_CUSTOM_CONF,
+		json_path_text(srv->pg.pg, "custom_conf"), PGU_OPTION_EARLIER,
+		earlier != NULL ? pgu_encode(earlier) : NULL, PGU_OPTION_BACKUP,
+		backup_configured(srv) ? json_pack("{s:s?}", PGU_BACKUP_FIELD_PROGRAM,
 						 json_path_text(srv->g->tree, "backup.program"))
 				       : NULL);
 }
@@ -89,14 +89,16 @@ void pgu_command(struct server *srv, const char *mode, const struct pg_upgrade *
 		program);
 	host_cmd_arg(out, mode);
 	json_auto_t *request = json_pack("{s:s,s:s,s:s,s:s,s:s,s:b,s:o?,s:o,s:o,s:o,s:O?}",
-		"data_dir", p->data_dir, "config_dir", p->config_dir, "conf_name", p->conf_name,
-		"runtime_dir", srv->g->welcome.runtime_dir, "bin_dir", p->bin_dir, "leads",
-		str_eq(srv->store->c->leader, p->name), "upgrade", u != NULL ? pgu_encode(u) : NULL,
-		"local", step_connection(p, "superuser", p->local_host, p->local_port), "leader",
-		leader_connections(srv), "members", member_names(srv->store->c), "options",
-		options);
+		STEP_REQUEST_DATA_DIR, p->data_dir, PGU_REQUEST_CONFIG_DIR, p->config_dir,
+		PGU_REQUEST_CONF_NAME, p->conf_name, STEP_REQUEST_RUNTIME_DIR,
+		srv->g->welcome.runtime_dir, PGU_REQUEST_BIN_DIR, p->bin_dir, PGU_REQUEST_LEADS,
+		str_eq(srv->store->c->leader, p->name), STEP_REQUEST_UPGRADE,
+		u != NULL ? pgu_encode(u) : NULL, STEP_REQUEST_LOCAL,
+		step_connection(p, "superuser", p->local_host, p->local_port), PGU_REQUEST_LEADER,
+		leader_connections(srv), PGU_REQUEST_MEMBERS, member_names(srv->store->c),
+		STEP_REQUEST_OPTIONS, options);
 	AUTO_FREE char *text = request != NULL ? json_compact(request) : NULL;
-	host_cmd_env(out, "PGREGENT_PG_UPGRADE", text != NULL ? text : "");
+	host_cmd_env(out, PGU_REQUEST_VARIABLE, text != NULL ? text : "");
 }
 
 json_t *pgu_response(const char *output, size_t len, const char *errors)

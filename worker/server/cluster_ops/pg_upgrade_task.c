@@ -59,14 +59,15 @@ static void job_ended(struct op_driver *d, unsigned step, json_t *doc)
 {
 	struct pgu *pgu = pgu_of(d);
 	struct pgu_facts *f = &pgu->facts;
-	const char *id = json_path_str(doc, "system_id");
+	const char *id = json_path_str(doc, PGU_FIELD_SYSTEM_ID);
 	enum step_outcome outcome = f->steps.of[step].outcome;
 	if (doc == NULL)
 		return;
 	if (step == PGU_STEP_RUN) {
 		str_copy_or_empty(f->new_system_id, sizeof(f->new_system_id), id);
-		f->upgrade_ms = json_path_int(doc, "upgrade_ms");
-		f->no_subscriptions = json_is_true(json_object_get(doc, "no_subscriptions"));
+		f->upgrade_ms = json_path_int(doc, PGU_FIELD_UPGRADE_MS);
+		f->no_subscriptions =
+			json_is_true(json_object_get(doc, PGU_FIELD_NO_SUBSCRIPTIONS));
 	}
 	/* After an upgrade, the leader runs ANALYZE unless /pg_upgrade records it as finished.
 	 * Record even a failed run, except if PostgreSQL no longer responds: the leader may be
@@ -142,7 +143,7 @@ static void start_fenced(struct op_task *t)
 	AUTO(host_cmd) cmd = HOST_CMD_INIT;
 	int64_t now_ms = clock_boot_ms();
 	bool held = keeper_lock(&srv->store->keeper, now_ms) == LOCK_HELD;
-	pgu_command(srv, "run", &pgu_of(t->d)->task_upgrade, NULL, &cmd);
+	pgu_command(srv, PGU_JOB_RUN, &pgu_of(t->d)->task_upgrade, NULL, &cmd);
 	co_pg_start(&t->co, PG_START_PRIMARY, held ? srv->store->keeper.acked_until_ms : 0, &cmd,
 		now_ms + START_ORDER_MS);
 }

@@ -37,7 +37,7 @@ static void on_survey(struct host *h, const struct host_reply *r, void *arg)
 	turn_want(w->srv->g, "restore");
 	if (step_outcome_of(doc) != STEP_OK) {
 		turn_note(w->srv->g, LOG_WARNING, "could not read the files of a restore: %s",
-			json_path_str(doc, "error"));
+			json_path_str(doc, STEP_FIELD_ERROR));
 		w->survey_again_ms = clock_boot_ms() + SURVEY_AGAIN_MS;
 		return;
 	}

@@ -323,29 +323,31 @@ json_t *registry_nodes_by_address(const json_t *registry)
 enum err_code registry_write_partners(const struct raft_settings *s, const json_t *registry,
 	unsigned voters, bool learner, bool *changed, struct err *err)
 {
-	json_auto_t *doc = json_pack("{s:[],s:i,s:b,s:o}", "partner_addrs", "voters", (int)voters,
-		"learner", learner, "nodes", registry_nodes_by_address(registry));
+	json_auto_t *doc = json_pack("{s:[],s:i,s:b,s:o}", PARTNERS_FIELD_ADDRESSES,
+		PARTNERS_FIELD_VOTERS, (int)voters, PARTNERS_FIELD_LEARNER, learner,
+		PARTNERS_FIELD_NODES, registry_nodes_by_address(registry));
 	const char *name;
 	json_t *node;
 	json_object_foreach(json_object_get(registry, "nodes"), name, node)
 	{
 		if (!str_eq(json_path_str(node, "raft"), s->self.text))
-			json_array_append(json_object_get(doc, "partner_addrs"),
+			json_array_append(json_object_get(doc, PARTNERS_FIELD_ADDRESSES),
 				json_object_get(node, "raft"));
 	}
-	json_object_set_new(
-		doc, "adopted", json_boolean(json_is_true(json_object_get(registry, "adopted"))));
+	json_object_set_new(doc, PARTNERS_FIELD_ADOPTED,
+		json_boolean(json_is_true(json_object_get(registry, "adopted"))));
 	if (registry_quorum(registry) != 0)
-		json_object_set_new(doc, "quorum", json_integer(registry_quorum(registry)));
+		json_object_set_new(
+			doc, PARTNERS_FIELD_QUORUM, json_integer(registry_quorum(registry)));
 	const char *obstacle =
 		given_certificate_obstacle(json_path(registry, "settings.certificate"),
 			s->self.host, clock_wall_us() / 1000000);
 	if (obstacle != NULL)
-		json_object_set_new(doc, "certificate_unused", json_string(obstacle));
+		json_object_set_new(doc, PARTNERS_FIELD_CERTIFICATE_UNUSED, json_string(obstacle));
 	char slot[64];
 	site_slot_name(json_path_or_empty(registry, "site.scope"), slot);
 	if (json_object_get(registry, "site") != NULL)
-		json_object_set_new(doc, "site",
+		json_object_set_new(doc, PARTNERS_FIELD_SITE,
 			json_pack("{s:O*,s:s,s:o*}", "name", json_path(registry, "site.scope"),
 				"slot", slot, "standby_cluster", site_standby_section(registry)));
 	return private_write_json(s->base, RAFT_PARTNERS_FILE, doc, changed, err);

@@ -11,6 +11,7 @@
 #include "common/core/str.h"
 #include "common/core/wait.h"
 #include "common/ext/json.h"
+#include "common/model/site_files.h"
 #include "common/status/site_json.h"
 #include "worker/programs/etcd/managed/managed.h"
 #include "worker/programs/etcd/managed/private_files.h"
@@ -100,13 +101,13 @@ static void keep_order(struct node *n, const struct entry *registry, struct entr
 {
 	char key[4 * LIMIT_NAME];
 	json_auto_t *heard = site_reports_read(n, registry->doc);
-	struct site_order other = site_order_decode(json_object_get(heard, "other"));
+	struct site_order other = site_order_decode(json_object_get(heard, HEARD_FIELD_OTHER));
 	struct site_order own = { .known = true,
 		.primary = !dynamic_is_standby_cluster(config->doc),
 		.promotion = dynamic_site_promotion(config->doc),
 		.minimum_timeline = json_path_int(config->doc, "minimum_timeline") };
-	int64_t due =
-		site_promotion_due(own, site_order_decode(json_object_get(heard, "own")), other);
+	int64_t due = site_promotion_due(
+		own, site_order_decode(json_object_get(heard, HEARD_FIELD_OWN)), other);
 	if (!other.known)
 		return;
 	if (due != own.promotion &&
@@ -114,9 +115,10 @@ static void keep_order(struct node *n, const struct entry *registry, struct entr
 		entry_put(n, config_key(n, key), config, NULL) == ERR_OK)
 		own.promotion = due;
 	json_auto_t *present = site_order_encode(own);
-	site_order_raise(heard, "own", present);
-	json_auto_t *order = json_pack("{s:O,s:O}", "own", json_object_get(heard, "own"), "other",
-		json_object_get(heard, "other"));
+	site_order_raise(heard, HEARD_FIELD_OWN, present);
+	json_auto_t *order =
+		json_pack("{s:O,s:O}", HEARD_FIELD_OWN, json_object_get(heard, HEARD_FIELD_OWN),
+			HEARD_FIELD_OTHER, json_object_get(heard, HEARD_FIELD_OTHER));
 	if (order == NULL || json_equal(order, json_object_get(registry->doc, "site_order")))
 		return;
 	AUTO(entry) next = *registry;
@@ -149,7 +151,7 @@ static void note_stranger(const struct node *n, const json_t *request, bool refu
 	const json_t *known = n->managed->registry;
 	if (json_equal(json_path(request, "site.scope"), json_path(known, "site.scope")) &&
 		json_path_int(request, "site.epoch") >= json_path_int(known, "site.epoch"))
-		site_reports_mark(n, known, "stranger_ms", refused);
+		site_reports_mark(n, known, HEARD_FIELD_STRANGER_MS, refused);
 }
 
 json_t *site_receive(struct node *n, const json_t *request, const char *peer_key, struct err *err)
@@ -220,7 +222,7 @@ static bool send_description(const struct node *n, const json_t *description, bo
 static bool inform_site(const struct node *n, const json_t *description)
 {
 	bool refused = false, accepted = send_description(n, description, &refused);
-	site_reports_mark(n, n->managed->registry, "refused_ms", refused && !accepted);
+	site_reports_mark(n, n->managed->registry, HEARD_FIELD_REFUSED_MS, refused && !accepted);
 	return accepted;
 }
 

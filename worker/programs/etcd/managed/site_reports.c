@@ -10,6 +10,7 @@
 #include "common/core/runfile.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
+#include "common/model/site_files.h"
 #include "common/status/site_json.h"
 #include "worker/programs/etcd/managed/managed.h"
 #include "worker/programs/etcd/managed/site_trust.h"
@@ -33,7 +34,7 @@ static int role_weight(const json_t *report)
 	static const int weights[] = {
 		[SITE_ROLE_NO_LEADER] = 1, [SITE_ROLE_STANDBY_LEADER] = 2, [SITE_ROLE_PRIMARY] = 3
 	};
-	return weights[site_role_of(json_path_str(report, "role"))];
+	return weights[site_role_of(json_path_str(report, REPORT_FIELD_ROLE))];
 }
 
 static bool describes_better(const json_t *a, const json_t *b)
@@ -41,7 +42,9 @@ static bool describes_better(const json_t *a, const json_t *b)
 	if (role_weight(a) != role_weight(b))
 		return role_weight(a) > role_weight(b);
 	const char *key =
-		json_path_int(a, "timeline") != json_path_int(b, "timeline") ? "timeline" : "lsn";
+		json_path_int(a, REPORT_FIELD_TIMELINE) != json_path_int(b, REPORT_FIELD_TIMELINE)
+			? REPORT_FIELD_TIMELINE
+			: REPORT_FIELD_LSN;
 	return json_path_int(a, key) > json_path_int(b, key);
 }
 
@@ -51,7 +54,8 @@ static bool is_accepted(const json_t *registry, const char *key, const json_t *r
 	if (site_has_key(registry, key))
 		return true;
 	site_voucher_authority(registry, authority);
-	return authority[0] != '\0' && str_eq(json_path_str(report, "voucher"), authority);
+	return authority[0] != '\0' &&
+	       str_eq(json_path_str(report, REPORT_FIELD_VOUCHER), authority);
 }
 
 static bool all_report(const json_t *reports, const json_t *registry)
@@ -69,37 +73,42 @@ static bool all_report(const json_t *reports, const json_t *registry)
 
 void site_reports_sum_up(json_t *heard, const json_t *registry)
 {
-	json_t *nodes = json_map_at(heard, "nodes"), *report, *best = NULL;
+	json_t *nodes = json_map_at(heard, HEARD_FIELD_NODES), *report, *best = NULL;
 	int64_t contact_s = 0, heard_ms = 0;
 	const char *key;
 	void *next;
-	json_object_del(heard, "own");
-	json_object_del(heard, "other");
-	site_order_raise(heard, "own", json_path(registry, "site_order.own"));
-	site_order_raise(heard, "other", json_path(registry, "site_order.other"));
+	json_object_del(heard, HEARD_FIELD_OWN);
+	json_object_del(heard, HEARD_FIELD_OTHER);
+	site_order_raise(
+		heard, HEARD_FIELD_OWN, json_path(registry, "site_order." HEARD_FIELD_OWN));
+	site_order_raise(
+		heard, HEARD_FIELD_OTHER, json_path(registry, "site_order." HEARD_FIELD_OTHER));
 	json_object_foreach_safe(nodes, next, key, report)
 	{
 		if (!is_accepted(registry, key, report)) {
 			json_object_del(nodes, key);
 			continue;
 		}
-		site_order_raise(heard, "other", json_object_get(report, "order"));
-		site_order_raise(heard, "own", json_object_get(report, "yours"));
-		if (json_path_int(report, "contact") > contact_s)
-			contact_s = json_path_int(report, "contact");
-		if (json_path_int(report, "heard_ms") > heard_ms)
-			heard_ms = json_path_int(report, "heard_ms");
+		site_order_raise(
+			heard, HEARD_FIELD_OTHER, json_object_get(report, REPORT_FIELD_ORDER));
+		site_order_raise(
+			heard, HEARD_FIELD_OWN, json_object_get(report, REPORT_FIELD_YOURS));
+		if (json_path_int(report, REPORT_FIELD_CONTACT) > contact_s)
+			contact_s = json_path_int(report, REPORT_FIELD_CONTACT);
+		if (json_path_int(report, REPORT_FIELD_HEARD_MS) > heard_ms)
+			heard_ms = json_path_int(report, REPORT_FIELD_HEARD_MS);
 	}
 	json_object_foreach(nodes, key, report)
 	{
-		if (json_path_int(report, "contact") >= contact_s - SAME_TIME_S &&
+		if (json_path_int(report, REPORT_FIELD_CONTACT) >= contact_s - SAME_TIME_S &&
 			describes_better(report, best))
 			best = report;
 	}
-	json_object_set(heard, "best", best != NULL ? best : json_null());
-	json_object_set_new(heard, "all_report", json_boolean(all_report(nodes, registry)));
-	json_object_set_new(heard, "contact", json_integer(contact_s));
-	json_object_set_new(heard, "heard_ms", json_integer(heard_ms));
+	json_object_set(heard, HEARD_FIELD_BEST, best != NULL ? best : json_null());
+	json_object_set_new(
+		heard, HEARD_FIELD_ALL_REPORT, json_boolean(all_report(nodes, registry)));
+	json_object_set_new(heard, HEARD_FIELD_CONTACT, json_integer(contact_s));
+	json_object_set_new(heard, HEARD_FIELD_HEARD_MS, json_integer(heard_ms));
 }
 
 /* ---- the files ---- */
@@ -138,8 +147,9 @@ void site_reports_add(const struct node *n, const json_t *registry, json_t *fiel
 		return;
 	}
 	json_auto_t *heard = site_reports_read(n, registry);
-	json_object_update(json_map_at(heard, "nodes"), json_object_get(owned, "nodes"));
-	json_object_del(owned, "nodes");
+	json_object_update(
+		json_map_at(heard, HEARD_FIELD_NODES), json_object_get(owned, HEARD_FIELD_NODES));
+	json_object_del(owned, HEARD_FIELD_NODES);
 	json_object_update(heard, owned);
 	site_reports_sum_up(heard, registry);
 	AUTO_FREE char *text = json_compact(heard);
@@ -162,22 +172,22 @@ void site_reports_add_node(
 	char authority[PKI_HASH_TEXT] = "";
 	if (!site_has_key(registry, key)) {
 		json_auto_t *heard = site_reports_read(n, registry);
-		const json_t *nodes = json_object_get(heard, "nodes");
+		const json_t *nodes = json_object_get(heard, HEARD_FIELD_NODES);
 		if (json_object_size(nodes) >= REPORTS_MAX && json_object_get(nodes, key) == NULL)
 			return;
 		site_voucher_authority(registry, authority);
 	}
 	json_t *entry = json_deep_copy(report);
-	json_object_set_new(entry, "voucher", json_string(authority));
-	json_object_set_new(entry, "contact", json_integer(clock_wall_us() / 1000000));
-	json_object_set_new(entry, "heard_ms", json_integer(clock_boot_ms()));
-	site_reports_add(n, registry, json_pack("{s:{s:o}}", "nodes", key, entry));
+	json_object_set_new(entry, REPORT_FIELD_VOUCHER, json_string(authority));
+	json_object_set_new(entry, REPORT_FIELD_CONTACT, json_integer(clock_wall_us() / 1000000));
+	json_object_set_new(entry, REPORT_FIELD_HEARD_MS, json_integer(clock_boot_ms()));
+	site_reports_add(n, registry, json_pack("{s:{s:o}}", HEARD_FIELD_NODES, key, entry));
 }
 
 json_t *site_own_file(const struct node *n)
 {
 	json_auto_t *own = read_run_file(n, OWN_SITE_FILE);
-	int64_t age_ms = clock_boot_ms() - json_path_int(own, "written_ms");
+	int64_t age_ms = clock_boot_ms() - json_path_int(own, OWN_SITE_FIELD_WRITTEN_MS);
 	return age_ms >= 0 && age_ms < SITE_SILENT_MS ? json_incref(own) : NULL;
 }
 
@@ -186,9 +196,9 @@ json_t *site_own_report(const struct node *n, const json_t *registry)
 {
 	json_auto_t *own = site_own_file(n), *heard = site_reports_read(n, registry);
 	json_t *report = json_object();
-	json_object_update(report, json_object_get(own, "report"));
-	site_order_raise(report, "order", json_object_get(heard, "own"));
-	site_order_raise(report, "yours", json_object_get(heard, "other"));
+	json_object_update(report, json_object_get(own, OWN_SITE_FIELD_REPORT));
+	site_order_raise(report, REPORT_FIELD_ORDER, json_object_get(heard, HEARD_FIELD_OWN));
+	site_order_raise(report, REPORT_FIELD_YOURS, json_object_get(heard, HEARD_FIELD_OTHER));
 	return report;
 }
 

@@ -2,18 +2,7 @@
  * node of the other site; request and response both carry the sender's report, and both ends are
  * known by their keys. Neither DCS is needed. pgregent-store process and its children.
  *
- * OTHER_SITE_FILE collects what was heard, for the worker:
- *
- *   nodes           {KEY: the last report of that node, with "contact" and "heard_ms"}. For a key
- *                   that the registry lacks, "voucher" names the authority (site_trust.h)
- *   all_report      each of that site's nodes with PostgreSQL is among them
- *   best            the one of them that describes the site
- *   other, own      the highest order of each site (common/model/site.h)
- *   contact         wall clock of the last report; heard_ms is the same in boot time
- *   old_release_ms  when a node last responded that cannot report
- *   refused_ms      when that site last refused this node; 0 once it accepts it
- *   stranger_ms     when this node last refused a client that claimed to be of that site
- *   answered_ms     the worker's last asked_ms whose round has ended
+ * OTHER_SITE_FILE collects what was heard, for the worker (common/model/site_files.h).
  *
  * "other" and "own" are also kept in the registry, as site_order. So every node knows of a
  * promotion that one has heard of, also after a reboot or the recovery of the DCS. */

@@ -9,6 +9,7 @@
 #include "common/core/clock.h"
 #include "common/core/wait.h"
 #include "common/ext/json.h"
+#include "common/model/site_files.h"
 #include "common/status/site_json.h"
 #include "worker/programs/etcd/managed/managed.h"
 #include "worker/programs/etcd/managed/private_files.h"
@@ -61,13 +62,14 @@ static enum asked ask_node(const struct watcher *w, const json_t *node)
 		if (response != NULL) {
 			site_reports_add_node(w->n, w->registry, client.server_key,
 				json_object_get(response, "report"));
-			return json_is_true(json_path(response, "report.current")) ? ASKED_CURRENT
-										   : ASKED_IN_VAIN;
+			return json_is_true(json_path(response, "report." REPORT_FIELD_CURRENT))
+				       ? ASKED_CURRENT
+				       : ASKED_IN_VAIN;
 		}
 		log_debug("could not ask the other site: %s", err.text);
 		/* 0.3.0 presents a certificate with another key. */
 		if (err.code == ERR_DENIED)
-			site_reports_mark(w->n, w->registry, "old_release_ms", true);
+			site_reports_mark(w->n, w->registry, HEARD_FIELD_OLD_RELEASE_MS, true);
 		if (err.code == ERR_DENIED || err.code == ERR_STATE || !wait_more(&wait))
 			return ASKED_IN_VAIN;
 	}
@@ -118,13 +120,14 @@ static void begin_round(struct watcher *w)
 static void watch_step(struct watcher *w)
 {
 	json_auto_t *own = site_own_file(w->n);
-	int64_t asked_ms = json_path_int(own, "asked_ms");
-	int64_t rank = site_rank(site_order_decode(json_path(own, "report.order")));
+	int64_t asked_ms = json_path_int(own, OWN_SITE_FIELD_ASKED_MS);
+	int64_t rank = site_rank(
+		site_order_decode(json_path(own, OWN_SITE_FIELD_REPORT "." REPORT_FIELD_ORDER)));
 	bool over = clock_boot_ms() - w->began_ms >= ROUND_MS;
 	if (reap_askers(w, over) && w->answer_due) {
 		w->answer_due = false;
 		site_reports_add(w->n, w->registry,
-			json_pack("{s:I}", "answered_ms", (json_int_t)w->asked_ms));
+			json_pack("{s:I}", HEARD_FIELD_ANSWERED_MS, (json_int_t)w->asked_ms));
 	}
 	bool asks = asked_ms != 0 && asked_ms != w->asked_ms;
 	if (!over && !asks && rank == w->rank)
@@ -143,15 +146,15 @@ static void watch_step(struct watcher *w)
 static void save_reports(struct watcher *w)
 {
 	json_auto_t *heard = site_reports_read(w->n, w->registry);
-	json_t *nodes = json_object_get(heard, "nodes"), *report;
+	json_t *nodes = json_object_get(heard, HEARD_FIELD_NODES), *report;
 	const char *key;
-	int64_t rank = site_rank(site_order_decode(json_object_get(heard, "other")));
+	int64_t rank = site_rank(site_order_decode(json_object_get(heard, HEARD_FIELD_OTHER)));
 	if (json_object_size(nodes) == 0 || (rank == w->saved_rank && clock_boot_ms() < w->save_ms))
 		return;
 	w->saved_rank = rank;
 	json_object_foreach(nodes, key, report)
 	{
-		json_object_del(report, "heard_ms");
+		json_object_del(report, REPORT_FIELD_HEARD_MS);
 	}
 	struct err err = ERR_INIT;
 	if (private_write_json(w->n->set.base, OTHER_SITE_FILE, nodes, NULL, &err) != ERR_OK)
@@ -162,9 +165,9 @@ static void save_reports(struct watcher *w)
 static void load_reports(const struct watcher *w)
 {
 	json_auto_t *heard = site_reports_read(w->n, w->registry);
-	if (json_object_size(json_object_get(heard, "nodes")) == 0)
+	if (json_object_size(json_object_get(heard, HEARD_FIELD_NODES)) == 0)
 		site_reports_add(w->n, w->registry,
-			json_pack("{s:o*}", "nodes",
+			json_pack("{s:o*}", HEARD_FIELD_NODES,
 				private_read_json(w->n->set.base, OTHER_SITE_FILE, NULL)));
 }
 
