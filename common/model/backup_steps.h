@@ -1,5 +1,5 @@
 /* The request to pgregent-backup, and its steps for backups and the repository. step_fields.h
- * explains the names. Times are seconds since 1970.
+ * explains the names. A point in time is in seconds since 1970.
  *
  * pgregentctl gets the responses of backup, list, new-repository and set-foreign-aside unchanged.
  * With WAL-G, the script docker/backup responds in place of the steps maintain and backup.
@@ -32,8 +32,8 @@
 /* ---- the request ---- */
 
 #define BACKUP_REQUEST_VARIABLE "PGREGENT_BACKUP"
-/* In the runtime directory. It lacks the fields that change between steps, or have a password:
- * BACKUP_REQUEST_PRIMARY, RESTORE_FIELD_RESTORE, and STEP_REQUEST_LOCAL, _UPGRADE and _OPTIONS. */
+/* The same in the runtime directory, without the fields local, primary, upgrade, restore and
+ * options. */
 #define BACKUP_REQUEST_FILE "backup.json"
 
 #define BACKUP_REQUEST_MEMBER	       "member"	 /* absent before release 0.4.0 */
@@ -71,10 +71,17 @@
 #define REMEMBERED_FIELD_PLACE		"place"
 #define REMEMBERED_FIELD_BACKUP		"backup" /* the label of the newest one */
 
-#define BACKUP_REQUEST_OWN_CONFIG   FIELD_IN(BACKUP_REQUEST_OWN, REPO_FIELD_CONFIG)
-#define BACKUP_REQUEST_OWN_STANZA   FIELD_IN(BACKUP_REQUEST_OWN, REPO_FIELD_STANZA)
-#define BACKUP_REQUEST_KNOWN_PLACE  FIELD_IN(BACKUP_REQUEST_REMEMBERED, REMEMBERED_FIELD_PLACE)
-#define BACKUP_REQUEST_KNOWN_BACKUP FIELD_IN(BACKUP_REQUEST_REMEMBERED, REMEMBERED_FIELD_BACKUP)
+/* Paths of the nested fields. */
+#define BACKUP_REQUEST_OWN_CONFIG      FIELD_IN(BACKUP_REQUEST_OWN, REPO_FIELD_CONFIG)
+#define BACKUP_REQUEST_OWN_STANZA      FIELD_IN(BACKUP_REQUEST_OWN, REPO_FIELD_STANZA)
+#define BACKUP_REQUEST_SOURCE_CONFIG   FIELD_IN(BACKUP_REQUEST_SOURCE, REPO_FIELD_CONFIG)
+#define BACKUP_REQUEST_SOURCE_STANZA   FIELD_IN(BACKUP_REQUEST_SOURCE, REPO_FIELD_STANZA)
+#define BACKUP_REQUEST_SOURCE_TARGET   FIELD_IN(BACKUP_REQUEST_SOURCE, SOURCE_FIELD_TARGET)
+#define BACKUP_REQUEST_SOURCE_TIMELINE FIELD_IN(BACKUP_REQUEST_SOURCE, SOURCE_FIELD_TIMELINE)
+#define BACKUP_REQUEST_SOURCE_VERSION  FIELD_IN(BACKUP_REQUEST_SOURCE, SOURCE_FIELD_VERSION)
+#define BACKUP_REQUEST_SOURCE_SETTINGS FIELD_IN(BACKUP_REQUEST_SOURCE, SOURCE_FIELD_SETTINGS)
+#define BACKUP_REQUEST_KNOWN_PLACE     FIELD_IN(BACKUP_REQUEST_REMEMBERED, REMEMBERED_FIELD_PLACE)
+#define BACKUP_REQUEST_KNOWN_BACKUP    FIELD_IN(BACKUP_REQUEST_REMEMBERED, REMEMBERED_FIELD_BACKUP)
 
 /* In the runtime directory: the document of common/config/load/saved_settings.h, with two more
  * fields. */
@@ -82,7 +89,7 @@
 #define OWN_SETTINGS_FIELD_CONFIG_DIR "config_dir"
 #define OWN_SETTINGS_FIELD_STATE_DIR  "state_dir" /* raft.data_dir; only with raft.managed */
 
-/* While this file is in the runtime directory, the step fetch returns no WAL. */
+/* While this file of the runtime directory is recent, the step fetch does not use the archive. */
 #define BACKUP_FETCH_PAUSED_FILE "fetch.paused"
 
 /* ---- in the responses of several steps; each is absent unless it applies ---- */
@@ -118,7 +125,7 @@
 #define MAINTAIN_FIELD_LAST_START     "last_start" /* its start; 0 = a new backup is needed */
 #define MAINTAIN_FIELD_LABEL	      "label"	   /* of the newest backup of any major version */
 #define MAINTAIN_FIELD_DAMAGED	      "damaged"	   /* the damaged files of the last backup */
-#define MAINTAIN_FIELD_RIVAL	      "rival" /* a setting that replaces the agent's archive_command */
+#define MAINTAIN_FIELD_RIVAL	      "rival"	   /* a setting that replaces archive_command */
 #define MAINTAIN_FIELD_SETTINGS_ERROR "settings_error" /* the settings were not saved */
 #define MAINTAIN_FIELD_BACKUPS	      "backups" /* for the web page, with the next two fields */
 #define MAINTAIN_FIELD_COUNT	      "count"

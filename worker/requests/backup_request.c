@@ -60,8 +60,7 @@ static void on_answered(struct host *h, const struct host_reply *r, void *arg)
 		return;
 	}
 	json_t *doc = backup_response(p->rq->server, r->data, r->data_len, r->text);
-	if (p->on_success != NULL &&
-		str_eq(json_path_str(doc, STEP_FIELD_OUTCOME), STEP_OUTCOME_OK))
+	if (p->on_success != NULL && step_outcome_of(doc) == STEP_OK)
 		p->on_success(p->rq->server);
 	answer(p->rq, p->id, doc);
 }
@@ -144,7 +143,7 @@ void requests_backup(struct requests *rq, uint64_t id, const json_t *body)
 	const char *action = json_path_str(body, "action");
 	const struct backup *b = rq->server->backup;
 	if (str_eq(action, "new-repository"))
-		repair_repository(rq, id, action, body);
+		repair_repository(rq, id, BACKUP_JOB_NEW_REPOSITORY, body);
 	else if (str_eq(action, "set-aside"))
 		repair_repository(rq, id, BACKUP_JOB_SET_ASIDE, body);
 	else if (!str_eq(action, "now") && !str_eq(action, "list") && !str_eq(action, "verify") &&

@@ -3,11 +3,6 @@
 #include "tests/unit/lib/step_rig.h"
 #include "worker/programs/backup/backup.h"
 
-int64_t request_number(const struct job *j, const char *key)
-{
-	return json_path_int(j->request, key);
-}
-
 void respond_with(struct job *j, const char *key, json_t *value)
 {
 	(void)j;

@@ -94,7 +94,6 @@ struct replay {
 };
 
 /* main.c */
-int64_t request_number(const struct job *j, const char *key);
 void respond_with(struct job *j, const char *key, json_t *value);
 int step_lock(const struct job *j, const char *name); /* held until the descriptor is closed */
 /* Ends the step if it is not called again within the time. 0 = no limit. */

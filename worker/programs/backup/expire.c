@@ -73,9 +73,7 @@ static struct set set_of(const struct repo *r, const struct lineage *l, size_t i
 		s.kinds |= KIND_OWN | (sound ? KIND_SOUND : 0);
 	if (sound && u->phase != PGU_NONE && !pgu_ended(u) && str_eq(system_id.s, u->old_system_id))
 		s.kinds |= KIND_BEFORE_UPGRADE;
-	if (sound && !abandoned &&
-		s.stop_s <= request_number(r->j,
-				    FIELD_IN(STEP_REQUEST_OPTIONS, EXPIRE_OPTION_RESTORED_AT)))
+	if (sound && !abandoned && s.stop_s <= option_number(r->j, EXPIRE_OPTION_RESTORED_AT))
 		s.kinds |= KIND_BEFORE_RESTORE;
 	return s;
 }
@@ -84,16 +82,13 @@ static struct set set_of(const struct repo *r, const struct lineage *l, size_t i
 static void keep_kind(const struct repo *r, struct set *sets, size_t count, unsigned kind)
 {
 	const struct job *j = r->j;
-	int64_t span_s = request_number(j, FIELD_IN(STEP_REQUEST_OPTIONS, EXPIRE_OPTION_SPAN_S)),
-		seen = 0;
+	int64_t span_s = option_number(j, EXPIRE_OPTION_SPAN_S), seen = 0;
 	int64_t from_s = dates_span_start(r, span_s);
 	bool covered = span_s == 0;
 	for (size_t i = count; i-- > 0;) {
 		if ((sets[i].kinds & kind) == 0)
 			continue;
-		sets[i].kept |= seen++ < request_number(j, FIELD_IN(STEP_REQUEST_OPTIONS,
-								   EXPIRE_OPTION_COUNT)) ||
-				!covered;
+		sets[i].kept |= seen++ < option_number(j, EXPIRE_OPTION_COUNT) || !covered;
 		covered |= sets[i].stop_s < from_s;
 	}
 }
@@ -148,7 +143,7 @@ static void remove_oldest(const struct repo *r, const struct set *sets, size_t c
  * worker of an earlier release does not name it. */
 static void need_complete_list(const struct repo *r)
 {
-	const char *taken = request_text(r->j, FIELD_IN(STEP_REQUEST_OPTIONS, EXPIRE_OPTION_AFTER));
+	const char *taken = option_text(r->j, EXPIRE_OPTION_AFTER);
 	bool found = taken[0] == '\0';
 	for (size_t i = 0; i < repo_backup_count(r); i++) {
 		const json_t *b = json_array_get(json_object_get(r->info, "backup"), i);
@@ -188,13 +183,10 @@ static void respond_evidence(struct job *j, const struct set *sets, size_t count
 	respond_with(j, EXPIRE_FIELD_EVIDENCE,
 		json_sprintf("full_backups=%zu expired=%zu oldest_kept=%s newest=%s timeline=%lld "
 			     "retention_count=%lld retention_s=%lld",
-			count, count - kept, oldest,
-			request_text(j, FIELD_IN(STEP_REQUEST_OPTIONS, EXPIRE_OPTION_AFTER)),
+			count, count - kept, oldest, option_text(j, EXPIRE_OPTION_AFTER),
 			(long long)request_number(j, BACKUP_REQUEST_TIMELINE),
-			(long long)request_number(
-				j, FIELD_IN(STEP_REQUEST_OPTIONS, EXPIRE_OPTION_COUNT)),
-			(long long)request_number(
-				j, FIELD_IN(STEP_REQUEST_OPTIONS, EXPIRE_OPTION_SPAN_S))));
+			(long long)option_number(j, EXPIRE_OPTION_COUNT),
+			(long long)option_number(j, EXPIRE_OPTION_SPAN_S)));
 }
 
 void step_expire(struct job *j)
@@ -202,8 +194,8 @@ void step_expire(struct job *j)
 	static struct lineage l; /* large */
 	struct repo r;
 	size_t count = 0;
-	if (request_number(j, FIELD_IN(STEP_REQUEST_OPTIONS, EXPIRE_OPTION_COUNT)) <= 0 &&
-		request_number(j, FIELD_IN(STEP_REQUEST_OPTIONS, EXPIRE_OPTION_SPAN_S)) <= 0)
+	if (option_number(j, EXPIRE_OPTION_COUNT) <= 0 &&
+		option_number(j, EXPIRE_OPTION_SPAN_S) <= 0)
 		fail("the request has no retention");
 	step_lock(j, "expire"); /* A restore chooses and reads its backup only afterwards. */
 	repo_need(j, &r);

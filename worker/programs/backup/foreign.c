@@ -140,7 +140,7 @@ static uint64_t current_segment(const struct repo *r, const struct lineage *l)
 {
 	uint64_t lsn = 0;
 	time_limit(ASK_S, "a query on the primary");
-	PGconn *conn = sql_connect(json_object_get(r->j->request, STEP_REQUEST_LOCAL), NULL);
+	PGconn *conn = sql_connect(request_value(r->j, STEP_REQUEST_LOCAL), NULL);
 	PGresult *rows =
 		sql_rows(conn, "SELECT lsn, pg_walfile_name(lsn) FROM pg_current_wal_lsn() lsn");
 	if (!str_to_lsn(PQgetvalue(rows, 0, 0), &lsn) ||
@@ -287,8 +287,7 @@ void step_set_foreign_aside(struct job *j)
 	bool movable = aside_is_possible(&r);
 	if (movable)
 		respond_with(j, REPAIR_FIELD_MOVED_TO, text_json(aside_shown(j, aside.s).s));
-	if (json_is_true(
-		    json_path(j->request, FIELD_IN(STEP_REQUEST_OPTIONS, REPAIR_OPTION_CHECK))))
+	if (option_flag(j, REPAIR_OPTION_CHECK))
 		return;
 	if (!movable && json_array_size(found.paths) > 0)
 		fail("files can be moved only in a directory, and on S3 with an access key");

@@ -61,8 +61,7 @@ struct gate gate_read(const struct job *j, const char *system_id)
 	struct gate g = { .doc = doc,
 		.file = BUF_INIT(HISTORY_FILE_MAX),
 		.published = request_text(j, BACKUP_REQUEST_MEMBER)[0] != '\0',
-		.standby_cluster =
-			json_is_true(json_object_get(j->request, BACKUP_REQUEST_STANDBY_CLUSTER)),
+		.standby_cluster = request_flag(j, BACKUP_REQUEST_STANDBY_CLUSTER),
 		.history = { .rows = "", .false_from = "" } };
 	if (!g.published || g.standby_cluster)
 		return g;

@@ -90,13 +90,12 @@ void leader_note_demotion(const struct repo *r)
 			str_eq(stanza_newest_label(r).s,
 				request_text(j, BACKUP_REQUEST_KNOWN_BACKUP)));
 	if (wrote_last && json_object_get(note, "ended") == NULL)
-		push_end(r, note, "demotion",
-			request_text(j, FIELD_IN(STEP_REQUEST_OPTIONS, MAINTAIN_OPTION_UPSTREAM)));
+		push_end(r, note, "demotion", option_text(j, MAINTAIN_OPTION_UPSTREAM));
 }
 
 void step_note_move(struct job *j)
 {
-	const char *to = request_text(j, FIELD_IN(STEP_REQUEST_OPTIONS, MOVE_OPTION_TO));
+	const char *to = option_text(j, MOVE_OPTION_TO);
 	struct repo r;
 	if (!repo_open(j, BACKUP_REQUEST_FORMER, request_text(j, BACKUP_REQUEST_SYSTEM_ID), 0, &r))
 		return;

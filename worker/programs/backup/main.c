@@ -114,11 +114,6 @@ void step_respond(const char *outcome, const char *error)
 	_exit(0);
 }
 
-int64_t request_number(const struct job *j, const char *key)
-{
-	return json_path_int(j->request, key);
-}
-
 void respond_with(struct job *j, const char *key, json_t *value)
 {
 	json_object_set_new(j->response, key, value);
@@ -175,7 +170,7 @@ static void read_request(struct job *j, const char *runtime_dir)
 	j->request = json_read_str(text);
 	if (request_text(j, STEP_REQUEST_DATA_DIR)[0] != '/')
 		fail("the request is malformed");
-	pgu_decode(json_object_get(j->request, STEP_REQUEST_UPGRADE), &j->u);
+	pgu_decode(request_value(j, STEP_REQUEST_UPGRADE), &j->u);
 	j->data = real_data_dir(request_text(j, STEP_REQUEST_DATA_DIR));
 	files_pin(j->data.s);
 	/* j->cwd stays empty, because another step may remove the work directory at any time. */
@@ -204,8 +199,8 @@ int main(int argc, char **argv)
 		return printf("pgregent-backup %s\n", PGREGENT_VERSION) < 0;
 	if (argc == 5 && strcmp(argv[1], BACKUP_JOB_FETCH) == 0) {
 		read_request(&self.job, argv[2]);
-		passphrase_choose(
-			&self.job, BACKUP_REQUEST_OWN, 0); /* it must not delay a promotion */
+		/* This must not delay a promotion. */
+		passphrase_choose(&self.job, BACKUP_REQUEST_OWN, 0);
 		fetch_wal(&self.job, argv[3], argv[4]);
 	}
 	if (argc == 4 && strcmp(argv[1], BACKUP_PUSH_STEP) == 0) {

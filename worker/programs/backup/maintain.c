@@ -26,7 +26,7 @@
 void archive_flush(const struct repo *r)
 {
 	time_limit(ASK_S, "a commit on the primary");
-	PGconn *conn = sql_connect(json_object_get(r->j->request, STEP_REQUEST_LOCAL), NULL);
+	PGconn *conn = sql_connect(request_value(r->j, STEP_REQUEST_LOCAL), NULL);
 	PQclear(sql_rows(conn, "SET synchronous_commit = local; "
 			       "SELECT txid_current()"));
 	PQfinish(conn);
@@ -46,7 +46,7 @@ static const char settings_query[] = "WITH files AS (SELECT * FROM pg_file_setti
 static void check_settings(struct job *j)
 {
 	time_limit(ASK_S, "a query on the primary");
-	PGconn *conn = sql_connect(json_object_get(j->request, STEP_REQUEST_LOCAL), NULL);
+	PGconn *conn = sql_connect(request_value(j, STEP_REQUEST_LOCAL), NULL);
 	PGresult *rows = sql_rows(conn, settings_query);
 	if (!PQgetisnull(rows, 0, 1))
 		respond_with(j, MAINTAIN_FIELD_RIVAL, text_json(PQgetvalue(rows, 0, 1)));
@@ -135,8 +135,7 @@ static void survey_primary(struct job *j)
 	stanza_need(j, &r);
 	timelines_archive_own(&r);
 	/* A gap at the end of the archive shows only when a later segment has arrived. */
-	if (json_is_true(
-		    json_path(j->request, FIELD_IN(STEP_REQUEST_OPTIONS, MAINTAIN_OPTION_FLUSH))))
+	if (option_flag(j, MAINTAIN_OPTION_FLUSH))
 		archive_flush(&r);
 	settings_save(&r);
 	lineage_own(&r, &l);
@@ -163,7 +162,7 @@ void step_maintain(struct job *j)
 {
 	struct repo r;
 	int64_t last_s = 0;
-	if (json_is_true(json_object_get(j->request, BACKUP_REQUEST_PRIMARY))) {
+	if (request_flag(j, BACKUP_REQUEST_PRIMARY)) {
 		survey_primary(j);
 		return;
 	}
@@ -171,8 +170,7 @@ void step_maintain(struct job *j)
 	for (size_t i = 0; i < repo_backup_count(&r); i++)
 		last_s = repo_backup(&r, i).stop_s > last_s ? repo_backup(&r, i).stop_s : last_s;
 	note_unknown_timelines(&r);
-	if (json_path_str(j->request, FIELD_IN(STEP_REQUEST_OPTIONS, MAINTAIN_OPTION_UPSTREAM)) !=
-		NULL)
+	if (json_is_string(option_value(j, MAINTAIN_OPTION_UPSTREAM)))
 		leader_note_demotion(&r);
 	respond_with(j, MAINTAIN_FIELD_LAST, json_integer(last_s));
 }
@@ -218,7 +216,7 @@ static bool move_future_aside(const struct repo *r)
 void step_backup(struct job *j)
 {
 	static struct lineage l; /* large */
-	const char *type = request_text(j, FIELD_IN(STEP_REQUEST_OPTIONS, BACKUP_OPTION_TYPE));
+	const char *type = option_text(j, BACKUP_OPTION_TYPE);
 	struct repo r;
 	check_settings(j);
 	stanza_need(j, &r);
@@ -227,13 +225,9 @@ void step_backup(struct job *j)
 	if (move_future_aside(&r))
 		type = "full";
 	struct backup full = plan_backup(&r, &l, NULL, true);
+	int64_t full_if_before_s = option_number(j, BACKUP_OPTION_FULL_IF_BEFORE);
 	if (type[0] == '\0')
-		type = full.json == NULL || full.start_s <=
-						    request_number(j,
-							    FIELD_IN(STEP_REQUEST_OPTIONS,
-								    BACKUP_OPTION_FULL_IF_BEFORE))
-			       ? "full"
-			       : "diff";
+		type = full.json == NULL || full.start_s <= full_if_before_s ? "full" : "diff";
 	/* pgBackRest would base the new backup on files that are gone. */
 	struct backup base = str_eq(type, "incr") ? plan_backup(&r, &l, NULL, false) : full;
 	if (!str_eq(type, "full") && base.json != NULL && !soundness_has_files(&r, &base))
@@ -349,7 +343,7 @@ static void respond_unreadable(struct job *j, struct repo *r)
 /* A site that was never promoted has no stanza, and that is no fault. */
 static bool open_for_list(struct job *j, struct repo *out)
 {
-	if (!json_is_true(json_object_get(j->request, BACKUP_REQUEST_STANDBY_CLUSTER))) {
+	if (!request_flag(j, BACKUP_REQUEST_STANDBY_CLUSTER)) {
 		repo_need(j, out);
 		return true;
 	}
@@ -372,7 +366,7 @@ void step_list(struct job *j)
 	size_t others = 0, omitted = 0;
 	if (!open_for_list(j, &r))
 		return;
-	if (json_is_true(json_object_get(j->request, BACKUP_REQUEST_PRIMARY))) {
+	if (request_flag(j, BACKUP_REQUEST_PRIMARY)) {
 		lineage_own(&r, &l);
 		find_foreign(j, &r, &l);
 	} else if (r.false_from[0] != '\0') {

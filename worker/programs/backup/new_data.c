@@ -109,8 +109,7 @@ void step_bootstrap(struct job *j)
 		     "postgresql.bin_dir has %d: name the programs of that version",
 			repo.stanza, repo.major, major);
 	struct backup b = plan_find(&repo, plan.backup);
-	json_auto_t *saved = request_number(j, FIELD_IN(BACKUP_REQUEST_SOURCE,
-						       SOURCE_FIELD_SETTINGS)) != SETTINGS_OWN
+	json_auto_t *saved = request_number(j, BACKUP_REQUEST_SOURCE_SETTINGS) != SETTINGS_OWN
 				     ? settings_read(&repo, &b)
 				     : NULL;
 	copies_fetch(&repo, plan.backup, dir.s, NULL, NULL, 0);

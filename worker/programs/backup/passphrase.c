@@ -20,7 +20,7 @@ static bool opens(const struct job *j, const char *config, const char *stanza, i
 /* The link saves the question for later steps, until the agent is reloaded. */
 void passphrase_choose(struct job *j, const char *which, int64_t seconds)
 {
-	json_t *repository = json_path(j->request, which);
+	json_t *repository = request_value(j, which);
 	const char *typed = json_path_str(repository, REPO_FIELD_CONFIG);
 	const char *misread = json_path_str(repository, REPO_FIELD_MISREAD_CONFIG);
 	const char *stanza = json_path_str(repository, REPO_FIELD_STANZA);

@@ -149,8 +149,7 @@ void step_push(struct job *j, const char *file)
 	check_directory(j);
 	/* An asynchronous push needs the same lock as stanza-create and stanza-upgrade. If it loses
 	 * that lock, it waits for all of archive-timeout, and the first backup fails. */
-	bool alone = verdict == PUSH_ALONE ||
-		     json_is_true(json_path(j->request, BACKUP_REQUEST_STANZA_PENDING));
+	bool alone = verdict == PUSH_ALONE || request_flag(j, BACKUP_REQUEST_STANZA_PENDING);
 	const char *const args[] = { "archive-push", file, alone ? "--no-archive-async" : NULL,
 		NULL };
 	if (repo_try_warned(&r, 0, args, &output))

@@ -177,7 +177,7 @@ static void add_settings(const struct job *j, int major, struct arguments *a)
 	add(a, "--external_pid_file=%s/external.pid", j->sockets.s);
 	if (major < 15)
 		add(a, "--stats_temp_directory=pg_stat_tmp");
-	json_object_foreach(json_object_get(j->request, BACKUP_REQUEST_SETTINGS), name, value)
+	json_object_foreach(request_value(j, BACKUP_REQUEST_SETTINGS), name, value)
 	{
 		add(a, "--%s=%s", name, json_string_value(value));
 	}

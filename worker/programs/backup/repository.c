@@ -75,7 +75,7 @@ void repo_run_online(
 	const struct repo *r, int64_t seconds, const char *command, const char *const *more)
 {
 	const struct job *j = r->j;
-	sql_export(json_object_get(j->request, STEP_REQUEST_LOCAL));
+	sql_export(request_value(j, STEP_REQUEST_LOCAL));
 	/* pgBackRest's session is idle for as long as it copies files. */
 	sql_export_options(data_major(j->data.s), "");
 	const char *const first[] = { command, "--pg1-port",
@@ -232,7 +232,7 @@ void repo_need(const struct job *j, struct repo *out)
 		     "backup.bootstrap_from");
 	if (repo_open(j, BACKUP_REQUEST_OWN, request_text(j, BACKUP_REQUEST_SYSTEM_ID), 0, out))
 		return;
-	if (json_is_true(json_object_get(j->request, BACKUP_REQUEST_PRIMARY)) &&
+	if (request_flag(j, BACKUP_REQUEST_PRIMARY) &&
 		json_array_size(json_object_get(out->info, "db")) == 0 &&
 		stanza_loss(out).s[0] != '\0')
 		fail(REPOSITORY_LOST, stanza_loss(out).s);

@@ -15,7 +15,7 @@
 static struct restore request_of(const struct job *j)
 {
 	struct restore r;
-	restore_decode(json_object_get(j->request, RESTORE_FIELD_RESTORE), &r);
+	restore_decode(request_value(j, RESTORE_FIELD_RESTORE), &r);
 	if (r.phase == RESTORE_NONE)
 		fail("the request names no restore");
 	return r;
@@ -174,15 +174,13 @@ void restore_step_check(struct job *j)
 		respond_position(j, need_old_data_to_lead(j, &r));
 		return;
 	}
-	if (json_is_true(json_path(
-		    j->request, FIELD_IN(STEP_REQUEST_OPTIONS, RESTORE_OPTION_POSITION)))) {
+	if (option_flag(j, RESTORE_OPTION_POSITION)) {
 		respond_position(j, data_control(j->data.s));
 		return;
 	}
 	close(step_lock(j, "expire"));
 	repo_need(j, &repo);
-	if (json_is_true(
-		    json_path(j->request, FIELD_IN(STEP_REQUEST_OPTIONS, RESTORE_OPTION_FLUSH)))) {
+	if (option_flag(j, RESTORE_OPTION_FLUSH)) {
 		archive_flush(&repo);
 		return;
 	}
@@ -226,7 +224,7 @@ static struct path setting_after_copy(const struct repo *repo, const struct rest
 {
 	struct restore plan = *r;
 	if (str_eq(r->target, "latest") && !r->timeline_fixed &&
-		json_is_true(json_object_get(repo->j->request, BACKUP_REQUEST_PRIMARY)) &&
+		request_flag(repo->j, BACKUP_REQUEST_PRIMARY) &&
 		request_number(repo->j, BACKUP_REQUEST_TIMELINE) == r->timeline) {
 		uint64_t from =
 			r->replay_to != 0 ? r->replay_to : plan_find(repo, r->backup).stop_lsn;
@@ -306,8 +304,8 @@ static void unqueue_foreign_wal(const char *dir, int64_t timeline)
 /* A new timeline gets an ID above all that the DCS and the archive know (X80). */
 static int64_t highest_taken(const struct repo *r)
 {
-	int64_t taken = request_number(r->j, BACKUP_REQUEST_TAKEN_TIMELINE),
-		highest = timelines_highest(r);
+	int64_t taken = request_number(r->j, BACKUP_REQUEST_TAKEN_TIMELINE);
+	int64_t highest = timelines_highest(r);
 	return highest > taken ? highest : taken;
 }
 

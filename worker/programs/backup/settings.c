@@ -137,7 +137,7 @@ json_t *settings_read(const struct repo *r, const struct backup *b)
 /* The request has the settings of bootstrap.dcs, and WAL may need the original's libraries. */
 static void replay_with(const struct job *j, const json_t *dynamic, const json_t *own)
 {
-	json_t *settings = json_object_get(j->request, BACKUP_REQUEST_SETTINGS), *value;
+	json_t *settings = request_value(j, BACKUP_REQUEST_SETTINGS), *value;
 	const char *name;
 	json_object_foreach(json_path(dynamic, "postgresql.parameters"), name, value)
 	{

@@ -71,14 +71,13 @@ static bool has_backup(const struct repo *r)
 
 static void open_source(struct job *j, struct repo *out)
 {
-	int asked = (int)request_number(j, FIELD_IN(BACKUP_REQUEST_SOURCE, SOURCE_FIELD_VERSION));
+	int asked = (int)request_number(j, BACKUP_REQUEST_SOURCE_VERSION);
 	struct repo newest;
 	if (!repo_open(j, BACKUP_REQUEST_SOURCE, "", 0, &newest))
 		fail("the repository has no stanza \"%s\": pgbackrest info lists its stanzas",
 			newest.stanza);
 	if (asked == 0)
-		open_for_target(&newest,
-			request_text(j, FIELD_IN(BACKUP_REQUEST_SOURCE, SOURCE_FIELD_TARGET)), out);
+		open_for_target(&newest, request_text(j, BACKUP_REQUEST_SOURCE_TARGET), out);
 	else if (!repo_open(j, BACKUP_REQUEST_SOURCE, "", asked, out))
 		fail("the stanza \"%s\" has nothing of PostgreSQL %d; its newest data is of %d",
 			newest.stanza, asked, newest.major);
@@ -96,10 +95,9 @@ static void open_source(struct job *j, struct repo *out)
 
 void source_plan(struct job *j, struct repo *out, struct restore *plan)
 {
-	*plan = (struct restore){ .timeline = request_number(j,
-					  FIELD_IN(BACKUP_REQUEST_SOURCE, SOURCE_FIELD_TIMELINE)) };
+	*plan = (struct restore){ .timeline = request_number(j, BACKUP_REQUEST_SOURCE_TIMELINE) };
 	if (!str_copy(plan->target, sizeof(plan->target),
-		    request_text(j, FIELD_IN(BACKUP_REQUEST_SOURCE, SOURCE_FIELD_TARGET))))
+		    request_text(j, BACKUP_REQUEST_SOURCE_TARGET)))
 		fail("the target is too long");
 	plan->timeline_fixed = plan->timeline != 0;
 	open_source(j, out);
@@ -146,8 +144,8 @@ void step_inspect(struct job *j)
 {
 	struct restore plan;
 	struct repo repo = { .j = j,
-		.config = request_text(j, FIELD_IN(BACKUP_REQUEST_SOURCE, REPO_FIELD_CONFIG)),
-		.stanza = request_text(j, FIELD_IN(BACKUP_REQUEST_SOURCE, REPO_FIELD_STANZA)) };
+		.config = request_text(j, BACKUP_REQUEST_SOURCE_CONFIG),
+		.stanza = request_text(j, BACKUP_REQUEST_SOURCE_STANZA) };
 	respond_later_stanza(j, &repo);
 	source_plan(j, &repo, &plan);
 	struct backup b = plan_find(&repo, plan.backup);

@@ -138,8 +138,7 @@ void step_new_repository(struct job *j)
 			request_text(j, BACKUP_REQUEST_PLACE));
 	respond_with(j, REPAIR_FIELD_PLACE, text_json(request_text(j, BACKUP_REQUEST_PLACE)));
 	respond_with(j, BACKUP_FIELD_LOST, text_json(loss.s));
-	bool only_check = json_is_true(
-		json_path(j->request, FIELD_IN(STEP_REQUEST_OPTIONS, REPAIR_OPTION_CHECK)));
+	bool only_check = option_flag(j, REPAIR_OPTION_CHECK);
 	if (r.db_count == 0)
 		move_remains_aside(j, &r, only_check);
 	if (!only_check)

@@ -271,8 +271,7 @@ static void save_document(const struct job *j)
 	json_auto_t *saved = json_copy(copy.document);
 	json_object_set_new(saved, SAVED_REQUEST,
 		json_pack("{s:s,s:O}", BACKUP_REQUEST_POSTGRES, postgres_program(j).s,
-			BACKUP_REQUEST_SETTINGS,
-			json_object_get(j->request, BACKUP_REQUEST_SETTINGS)));
+			BACKUP_REQUEST_SETTINGS, request_value(j, BACKUP_REQUEST_SETTINGS)));
 	AUTO_FREE char *text = json_compact(saved);
 	if (text == NULL)
 		fail("out of memory");
@@ -284,7 +283,7 @@ void step_copy_restore(struct job *j)
 {
 	locate(j);
 	scratch_lower_priority();
-	copy.document = json_deep_copy(json_object_get(j->request, STEP_REQUEST_OPTIONS));
+	copy.document = json_deep_copy(request_value(j, STEP_REQUEST_OPTIONS));
 	copy.database = json_path_or_empty(copy.document, COPY_DATABASE);
 	describe(COPY_DIRECTORY, text_json(copy.top.s));
 	publish(COPY_RESTORING);
@@ -292,8 +291,8 @@ void step_copy_restore(struct job *j)
 	scratch_check_place(j);
 	scratch_reclaim(j);
 	/* A server that is killed then leaves nothing in /dev/shm. */
-	json_object_set_new(json_object_get(j->request, BACKUP_REQUEST_SETTINGS),
-		"dynamic_shared_memory_type", json_string("mmap"));
+	json_object_set_new(request_value(j, BACKUP_REQUEST_SETTINGS), "dynamic_shared_memory_type",
+		json_string("mmap"));
 	make_plan(j);
 	if (copy.database[0] != '\0')
 		copy.left_out =

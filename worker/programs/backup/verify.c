@@ -82,7 +82,7 @@ static void stay_behind_member(const struct job *j, const struct backup *b)
 {
 	uint64_t lsn = 0;
 	time_limit(ASK_S, "a query on this member");
-	PGconn *conn = sql_connect(json_object_get(j->request, STEP_REQUEST_LOCAL), NULL);
+	PGconn *conn = sql_connect(request_value(j, STEP_REQUEST_LOCAL), NULL);
 	for (unsigned s = 0; lsn < b->stop_lsn; s++) {
 		if (s > CATCH_UP_S)
 			fail("this member has not replayed the end of backup %s yet", b->label);
@@ -150,7 +150,7 @@ static void read_databases(const struct job *j)
 /* The copy needs no durability, and leaves nothing in /dev/shm if it is killed. */
 static void add_scratch_settings(const struct job *j)
 {
-	json_t *settings = json_object_get(j->request, BACKUP_REQUEST_SETTINGS);
+	json_t *settings = request_value(j, BACKUP_REQUEST_SETTINGS);
 	json_object_set_new(settings, "fsync", json_string("off"));
 	json_object_set_new(settings, "dynamic_shared_memory_type", json_string("mmap"));
 }

@@ -75,8 +75,7 @@ static bool try_write(const struct repo *r, const json_t *record, struct buf *ou
 void record_write(const struct repo *r, const char *label)
 {
 	AUTO(buf) output = BUF_INIT(OUTPUT_MAX);
-	const char *member =
-		request_text(r->j, FIELD_IN(STEP_REQUEST_OPTIONS, VERIFY_OPTION_MEMBER));
+	const char *member = option_text(r->j, VERIFY_OPTION_MEMBER);
 	json_int_t now_ms = clock_wall_us() / 1000;
 	json_auto_t *record =
 		label != NULL ? json_pack("{s:I,s:s,s:s}", VERIFIED_FIELD_SUCCEEDED_MS, now_ms,

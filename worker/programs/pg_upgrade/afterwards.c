@@ -12,7 +12,7 @@
 void step_commit(struct job *j)
 {
 	char ignored[256];
-	PGconn *conn = sql_connect(json_object_get(j->request, STEP_REQUEST_LOCAL), NULL);
+	PGconn *conn = sql_connect(request_value(j, STEP_REQUEST_LOCAL), NULL);
 	PGresult *result = sql_run(conn, "SELECT lo_unlink(lo_create(0))", COMMIT_MS);
 	if (PQstatus(conn) == CONNECTION_OK && PQisBusy(conn)) {
 		/* The wait would otherwise outlast this connection. */
@@ -70,7 +70,7 @@ static void update_extensions(PGconn *conn, struct buf *failed)
  * all partitions of a root. */
 static void finish_database(const struct job *j, const char *database, struct buf *failed)
 {
-	PGconn *conn = sql_try_connect(json_object_get(j->request, STEP_REQUEST_LOCAL), database);
+	PGconn *conn = sql_try_connect(request_value(j, STEP_REQUEST_LOCAL), database);
 	if (PQstatus(conn) != CONNECTION_OK)
 		fail_for_now("could not connect to PostgreSQL: %s", PQerrorMessage(conn));
 	execute_each(conn,
@@ -99,13 +99,13 @@ void step_analyze(struct job *j)
 	size_t i;
 	if (!programs_find(j, j->u.to, &j->new_bin))
 		fail("could not find the programs of PostgreSQL %d", (int)j->u.to);
-	sql_export(json_object_get(j->request, STEP_REQUEST_LOCAL));
+	sql_export(request_value(j, STEP_REQUEST_LOCAL));
 	/* ANALYZE may take as long as its tables need, but does not wait for a lock for ever. It
 	 * commits three times for each table, and statistics are not worth a wait for the disk and
 	 * the standbys. */
 	sql_export_options((int)j->u.to, " -c lock_timeout=30s -c synchronous_commit=off");
 	/* A restart or crash of the server ends this connection too, unlike an error of ANALYZE. */
-	PGconn *idle = sql_try_connect(json_object_get(j->request, STEP_REQUEST_LOCAL), NULL);
+	PGconn *idle = sql_try_connect(request_value(j, STEP_REQUEST_LOCAL), NULL);
 	if (!process_run(j, j->new_bin.s, argv, &output))
 		buf_addf(&failed, "vacuumdb --all --analyze-in-stages: %.700s",
 			output_cause(&output));

@@ -97,7 +97,7 @@ static bool is_member(const struct check *k, const char *name)
 {
 	json_t *member;
 	size_t i;
-	json_array_foreach(json_object_get(k->j->request, PGU_REQUEST_MEMBERS), i, member)
+	json_array_foreach(request_value(k->j, PGU_REQUEST_MEMBERS), i, member)
 	{
 		char slot[64];
 		str_slot_name(json_string_value(member), slot);
@@ -223,8 +223,8 @@ static int64_t check_with_pg_upgrade(struct check *k)
 void step_check(struct job *j)
 {
 	struct check k = { .j = j,
-		.local = json_object_get(j->request, STEP_REQUEST_LOCAL),
-		.leads = json_is_true(json_object_get(j->request, PGU_REQUEST_LEADS)) };
+		.local = request_value(j, STEP_REQUEST_LOCAL),
+		.leads = request_flag(j, PGU_REQUEST_LEADS) };
 	json_object_set_new(j->response, PGU_FIELD_FINDINGS, k.findings.list = json_array());
 	k.dir = path_of("%s/check", j->work.s);
 	k.scratch = path_of("%s/data", k.dir.s);
@@ -256,9 +256,7 @@ void step_check(struct job *j)
 	check_space(&k);
 	if (k.leads)
 		check_owner_code(&k);
-	bool trial = k.leads && k.findings.errors == 0 &&
-		     !json_is_true(json_path(
-			     j->request, FIELD_IN(STEP_REQUEST_OPTIONS, PGU_OPTION_SKIP_TRIAL)));
+	bool trial = k.leads && k.findings.errors == 0 && !option_flag(j, PGU_OPTION_SKIP_TRIAL);
 	int64_t restore_ms = trial ? check_restore(&k) : 0;
 	if (restore_ms > 0)
 		json_object_set_new(

@@ -87,8 +87,7 @@ static struct path find_earlier_attempt(
 static void check_earlier_attempt(struct check *k, const char *restore_command)
 {
 	struct pg_upgrade earlier;
-	pgu_decode(json_path(k->j->request, FIELD_IN(STEP_REQUEST_OPTIONS, PGU_OPTION_EARLIER)),
-		&earlier);
+	pgu_decode(option_value(k->j, PGU_OPTION_EARLIER), &earlier);
 	if (strstr(restore_command, "cat PG_VERSION") != NULL) {
 		struct path name = find_earlier_attempt(k, restore_command, &earlier);
 		if (name.s[0] != '\0')
@@ -182,8 +181,7 @@ static enum archive check_command(struct check *k, const char *name, const char 
 {
 	/* With the section backup the new primary upgrades the stanza. */
 	if (strstr(command, request_text(k->j, STEP_REQUEST_RUNTIME_DIR)) != NULL ||
-		json_is_true(json_path(
-			k->j->request, FIELD_IN(STEP_REQUEST_OPTIONS, PGU_OPTION_ARCHIVE_READY))))
+		option_flag(k->j, PGU_OPTION_ARCHIVE_READY))
 		return ARCHIVE_OTHER;
 	bool by_script = str_starts(command, CONTAINER_BACKUP_SCRIPT " ");
 	const char *stanza = getenv("PGBACKREST_STANZA");
@@ -211,8 +209,7 @@ static enum archive check_command(struct check *k, const char *name, const char 
 
 void check_archive(struct check *k)
 {
-	const json_t *managed =
-		json_path(k->j->request, FIELD_IN(STEP_REQUEST_OPTIONS, PGU_OPTION_BACKUP));
+	const json_t *managed = option_value(k->j, PGU_OPTION_BACKUP);
 	const char *restore_command = "";
 	struct path own = { "" };
 	bool by_version = false;

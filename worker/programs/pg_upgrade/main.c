@@ -89,7 +89,7 @@ static void read_request(struct job *j, const struct step *step, const char *tex
 	j->request = json_read_str(text);
 	if (!json_is_object(j->request) || request_text(j, STEP_REQUEST_DATA_DIR)[0] != '/')
 		fail("the request is malformed");
-	pgu_decode(json_object_get(j->request, STEP_REQUEST_UPGRADE), &j->u);
+	pgu_decode(request_value(j, STEP_REQUEST_UPGRADE), &j->u);
 	if (j->u.phase == PGU_NONE && step->run != step_locate)
 		fail("the request names no upgrade");
 	const char *data = request_text(j, STEP_REQUEST_DATA_DIR);

@@ -44,8 +44,8 @@ static void count_relations(const struct job *j, json_t *old)
 	size_t i;
 	json_array_foreach(databases, i, name)
 	{
-		PGconn *conn = sql_connect(
-			json_object_get(j->request, STEP_REQUEST_LOCAL), json_string_value(name));
+		PGconn *conn =
+			sql_connect(request_value(j, STEP_REQUEST_LOCAL), json_string_value(name));
 		PGresult *rows = sql_rows(conn,
 			"SELECT count(*) FILTER (WHERE relkind IN ('r', 'p')), count(*) FROM "
 			"pg_class "
@@ -65,7 +65,7 @@ static void count_relations(const struct job *j, json_t *old)
 
 json_t *cluster_describe(const struct job *j)
 {
-	PGconn *conn = sql_connect(json_object_get(j->request, STEP_REQUEST_LOCAL), NULL);
+	PGconn *conn = sql_connect(request_value(j, STEP_REQUEST_LOCAL), NULL);
 	PGresult *rows = sql_rows(conn, describe_query);
 	const char *text = PQntuples(rows) == 1 ? PQgetvalue(rows, 0, 0) : "";
 	json_t *old = json_read_str(text);
@@ -78,7 +78,7 @@ json_t *cluster_describe(const struct job *j)
 			json_path_str(old, "invalid"));
 	PQclear(rows);
 	PQfinish(conn);
-	if (json_is_true(json_object_get(j->request, PGU_REQUEST_LEADS)))
+	if (request_flag(j, PGU_REQUEST_LEADS))
 		count_relations(j, old);
 	return old;
 }
@@ -279,12 +279,10 @@ void step_prepare(struct job *j)
 	if (json_array_size(taken) > 0)
 		fail("%s/%s exists already", j->data.s,
 			json_string_value(json_array_get(taken, 0)));
-	struct owner_code code =
-		owner_code_of_server(json_object_get(j->request, STEP_REQUEST_LOCAL));
+	struct owner_code code = owner_code_of_server(request_value(j, STEP_REQUEST_LOCAL));
 	owner_code_refuse(&code);
 	json_decref(code.found);
-	json_auto_t *subscriptions =
-		subscriptions_read(json_object_get(j->request, STEP_REQUEST_LOCAL));
+	json_auto_t *subscriptions = subscriptions_read(request_value(j, STEP_REQUEST_LOCAL));
 	refuse_copying(subscriptions);
 	files_make_dir(j->work.s, 0700);
 	bool outside = data_wal_dir(j, &wal);
@@ -292,7 +290,7 @@ void step_prepare(struct job *j)
 	if (cluster_check(j, old, j->other.s, &why) == VERDICT_BAD)
 		fail("pg_upgrade --check: %s", buf_str(&why));
 	/* What is written now is not written while clients wait. */
-	PGconn *conn = sql_connect(json_object_get(j->request, STEP_REQUEST_LOCAL), NULL);
+	PGconn *conn = sql_connect(request_value(j, STEP_REQUEST_LOCAL), NULL);
 	PQclear(sql_run(conn, "CHECKPOINT", WAIT_FOREVER));
 	PQfinish(conn);
 	files_sync(j->other.s);

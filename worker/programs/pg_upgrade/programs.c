@@ -78,7 +78,7 @@ void programs_need(struct job *j)
 void step_locate(struct job *j)
 {
 	const int majors[] = { data_major(j->data.s), j->u.from, j->u.to,
-		(int)json_path_int(j->request, FIELD_IN(STEP_REQUEST_OPTIONS, PGU_OPTION_MAJOR)) };
+		(int)option_number(j, PGU_OPTION_MAJOR) };
 	json_t *found = json_object();
 	json_object_set_new(j->response, PGU_FIELD_PROGRAMS, found);
 	for (unsigned i = 0; i < ARRAY_LEN(majors); i++) {

@@ -51,9 +51,7 @@ static bool is_accepted(const struct check *k, const char *text, struct buf *out
 /* The agent leaves out a parameter that PostgreSQL refuses, so the server starts without it. */
 static void add_parameters(struct check *k, struct buf *conf)
 {
-	json_t *parameters = json_path(
-		       k->j->request, FIELD_IN(STEP_REQUEST_OPTIONS, PGU_OPTION_PARAMETERS)),
-	       *value;
+	json_t *parameters = option_value(k->j, PGU_OPTION_PARAMETERS), *value;
 	AUTO(buf) all = BUF_INIT(CONFIG_MAX);
 	AUTO(buf) output = BUF_INIT(OUTPUT_MAX);
 	const char *name;
@@ -89,8 +87,7 @@ static bool write_real_config(struct check *k)
 {
 	const struct job *j = k->j;
 	const char *dir = request_text(j, PGU_REQUEST_CONFIG_DIR);
-	const char *custom =
-		request_text(j, FIELD_IN(STEP_REQUEST_OPTIONS, PGU_OPTION_CUSTOM_CONF));
+	const char *custom = option_text(j, PGU_OPTION_CUSTOM_CONF);
 	AUTO(buf) conf = BUF_INIT(CONFIG_MAX);
 	AUTO(buf) output = BUF_INIT(OUTPUT_MAX);
 	struct path base = custom[0] == '/'    ? path_of("%s", custom)
@@ -130,8 +127,7 @@ static void add_private_settings(const struct check *k, struct buf *conf)
 	cluster_add_setting(conf, "unix_socket_directories", k->j->sockets.s);
 	cluster_add_setting(conf, "external_pid_file", path_of("%s/server.pid", k->dir.s).s);
 	/* The agent adds the module to the libraries of the files. */
-	if (json_is_true(json_path(
-		    k->j->request, FIELD_IN(STEP_REQUEST_OPTIONS, PGU_OPTION_COMMIT_MODULE)))) {
+	if (option_flag(k->j, PGU_OPTION_COMMIT_MODULE)) {
 		const char *own = real_value(k, "shared_preload_libraries", &output);
 		cluster_add_setting(conf, "shared_preload_libraries",
 			path_of("%s%s" COMMIT_MODULE, own, own[0] != '\0' ? "," : "").s);

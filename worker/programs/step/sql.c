@@ -81,7 +81,7 @@ json_t *sql_databases_of(const json_t *words)
 
 json_t *sql_databases(const struct job *j)
 {
-	return sql_databases_of(json_object_get(j->request, STEP_REQUEST_LOCAL));
+	return sql_databases_of(request_value(j, STEP_REQUEST_LOCAL));
 }
 
 void sql_export(const json_t *words)
@@ -110,7 +110,7 @@ PGconn *sql_leader(const struct job *j, struct buf *why)
 {
 	size_t index;
 	json_t *words;
-	json_array_foreach(json_object_get(j->request, PGU_REQUEST_LEADER), index, words)
+	json_array_foreach(request_value(j, PGU_REQUEST_LEADER), index, words)
 	{
 		PGconn *conn = sql_try_connect(words, NULL);
 		PGresult *res = sql_run(conn,

@@ -58,9 +58,44 @@ struct path path_of(const char *fmt, ...)
 	return path;
 }
 
+json_t *request_value(const struct job *j, const char *key)
+{
+	return json_path(j->request, key);
+}
+
 const char *request_text(const struct job *j, const char *key)
 {
 	return json_path_or_empty(j->request, key);
+}
+
+int64_t request_number(const struct job *j, const char *key)
+{
+	return json_path_int(j->request, key);
+}
+
+bool request_flag(const struct job *j, const char *key)
+{
+	return json_is_true(request_value(j, key));
+}
+
+json_t *option_value(const struct job *j, const char *key)
+{
+	return json_path(request_value(j, STEP_REQUEST_OPTIONS), key);
+}
+
+const char *option_text(const struct job *j, const char *key)
+{
+	return json_path_or_empty(request_value(j, STEP_REQUEST_OPTIONS), key);
+}
+
+int64_t option_number(const struct job *j, const char *key)
+{
+	return json_integer_value(option_value(j, key));
+}
+
+bool option_flag(const struct job *j, const char *key)
+{
+	return json_is_true(option_value(j, key));
 }
 
 const char *output_cause(const struct buf *output)

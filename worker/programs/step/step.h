@@ -42,7 +42,16 @@ _Noreturn void step_respond(const char *outcome, const char *error);
 _Noreturn void fail(const char *fmt, ...) PRINTF(1, 2);
 _Noreturn void fail_for_now(const char *fmt, ...) PRINTF(1, 2); /* a later attempt may succeed */
 struct path path_of(const char *fmt, ...) PRINTF(1, 2);
-const char *request_text(const struct job *j, const char *key); /* "" = none */
+/* These read a field of the request, or of its options, by a name of common/model/step_fields.h and
+ * the headers that it lists. An absent field gives NULL, "", 0 or false. Values are borrowed. */
+json_t *request_value(const struct job *j, const char *key);
+const char *request_text(const struct job *j, const char *key);
+int64_t request_number(const struct job *j, const char *key);
+bool request_flag(const struct job *j, const char *key);
+json_t *option_value(const struct job *j, const char *key);
+const char *option_text(const struct job *j, const char *key);
+int64_t option_number(const struct job *j, const char *key);
+bool option_flag(const struct job *j, const char *key);
 /* Returns the part of a program's output that starts at the error message. If there is no error
  * message, returns the last lines. The last lines alone could miss the error, because a long SQL
  * statement may follow it. */

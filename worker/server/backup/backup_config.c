@@ -368,8 +368,8 @@ uint64_t backup_job(struct server *srv, const char *step, const struct restore *
 /* Reads and deletes the file that doc names as its "response_file". False if there is none. */
 static bool take_response_file(const struct server *srv, const json_t *doc, struct buf *out)
 {
-	const char *name = json_path_text(doc, BACKUP_FIELD_RESPONSE_FILE),
-		   *dir = srv->g->welcome.runtime_dir;
+	const char *name = json_path_text(doc, BACKUP_FIELD_RESPONSE_FILE);
+	const char *dir = srv->g->welcome.runtime_dir;
 	char path[LIMIT_PATH];
 	struct err err = ERR_INIT;
 	if (name == NULL || strchr(name, '/') != NULL)
