@@ -209,6 +209,8 @@ tests/lint/root_needs.py
 bad=$((bad + $?))
 tests/lint/private_servers.py
 bad=$((bad + $?))
+tests/lint/step_fields.py
+bad=$((bad + $?))
 tests/lint/ha_memory_owners.py
 bad=$((bad + $?))
 # Pages that are printed from the code are what it prints.
