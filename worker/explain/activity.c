@@ -183,7 +183,8 @@ const char activity_query[] =
 	"'passwords', (SELECT json_object_agg(rolname,"
 	" ARRAY[checksum, (date_part('epoch', logged_in) * 1000)::bigint])"
 	" FROM roles WHERE logged_in IS NOT NULL AND oid IS NOT NULL),"
-	"'transactions', (SELECT json_object_agg(datname, ARRAY[xact_commit, xact_rollback])"
+	"'transactions', (SELECT json_object_agg(datname, ARRAY[xact_commit, xact_rollback,"
+	" (date_part('epoch', stats_reset) * 1000)::bigint])"
 	" FROM pg_stat_database WHERE datname IS NOT NULL),"
 	"'inserts', (SELECT json_object_agg(datname, CASE WHEN usesysid IS NULL"
 	" THEN json_build_object('rows', tup_inserted) ELSE json_build_object('rows', tup_inserted,"
@@ -336,6 +337,7 @@ void activity_take(struct explain *ex, json_t *sample)
 	compare_inserts(
 		v, json_object_get(v->activity, "inserts"), json_object_get(sample, "inserts"));
 	record_checksums(ex, v->activity, sample);
+	load_count_commits(ex, v->activity, sample);
 	json_decref(v->activity);
 	v->activity = sample;
 	v->activity_ms = v->asked_ms;

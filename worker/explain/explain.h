@@ -61,6 +61,10 @@ struct vitals {
 		char database[LIMIT_NAME]; /* it has unusually many; "" = none */
 		int64_t counted_ms, count, transactions, span_ms;
 	} rollbacks;
+	struct commit_rate {
+		int64_t began_ms, count;	  /* of the span in progress; began_ms 0 = none */
+		int64_t last_count, last_span_ms; /* of the span before it; last_span_ms 0 = none */
+	} commits;
 	struct {
 		char database[LIMIT_NAME]; /* INSERT statements add no rows to it; "" = none */
 		char role[LIMIT_NAME];
@@ -227,6 +231,10 @@ void detect_start_fault(struct explain *ex);
 extern const char activity_query[];
 void activity_take(struct explain *ex, json_t *sample); /* takes the reference; NULL = none */
 void detect_activity(struct explain *ex);
+
+/* load.c */
+void load_count_commits(struct explain *ex, const json_t *before, const json_t *now);
+json_t *load_describe(const struct explain *ex);
 
 /* report.c. False: the request is of another kind. */
 bool report_request(struct explain *ex, const struct ipc_msg *m);

@@ -281,6 +281,7 @@ static json_t *member_report(const struct explain *ex)
 	json_t *out = report_without_slots(ex);
 	json_object_set_new(out, "slots", slots_of(ex->server));
 	json_object_set_new(out, "overrides", overrides_of(ex));
+	json_object_set_new(out, "load", load_describe(ex));
 	return out;
 }
 

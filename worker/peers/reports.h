@@ -6,8 +6,9 @@
 struct peer_reports {
 	struct peer_report {
 		char name[LIMIT_NAME];
-		json_t *doc; /* of GET /pgregent/member; owned; NULL = none */
-		int64_t received_ms;
+		json_t *doc;	     /* of GET /pgregent/member; owned; NULL = none */
+		int64_t received_ms; /* or when the request failed; 0 = neither yet */
+		bool responded;
 		struct http_call *call;
 	} rows[LIMIT_MEMBERS];
 	int64_t asked_ms;

@@ -23,17 +23,20 @@
 /* The second column has the encoding and the locale, whose columns depend on the major version. */
 static const char names_sql[] =
 	"SELECT datname, to_jsonb(d) - '{oid,datname,datdba,datacl,datconnlimit,datfrozenxid,"
-	"datminmxid}'::text[] FROM pg_database d WHERE datallowconn"
-	" AND NOT datistemplate AND datconnlimit <> -2 ORDER BY oid";
+	"datminmxid}'::text[], current_setting('block_size') FROM pg_database d"
+	" WHERE datallowconn AND NOT datistemplate AND datconnlimit <> -2 ORDER BY oid";
 
 /* A new session spends most of its time on loading the catalogs for its queries, so this one is as
  * plain as it can be. It lists the libraries of C functions, and has a null if the database has an
- * unlogged table, or a collation other than "default" (100) and "C" (950). 3456 is pg_collation. */
+ * unlogged table, or a collation other than "default" (100) and "C" (950). 3456 is pg_collation.
+ * The second column estimates the size in pages. pg_database_size() would read the size of every
+ * file, which can take longer than the check may. */
 static const char outline_sql[] =
-	"SELECT probin FROM pg_proc WHERE oid >= '16384' AND prolang = '13'"
-	" UNION ALL SELECT NULL FROM pg_depend WHERE refclassid = '3456'"
-	" UNION ALL SELECT NULL FROM pg_index WHERE NOT indcollation::oid[] <@ '{0,100,950}'"
-	" UNION ALL SELECT NULL FROM pg_class WHERE relpersistence = 'u'";
+	"SELECT probin, '0'::int8 FROM pg_proc WHERE oid >= '16384' AND prolang = '13'"
+	" UNION ALL SELECT NULL, '0' FROM pg_depend WHERE refclassid = '3456'"
+	" UNION ALL SELECT NULL, '0' FROM pg_index WHERE NOT indcollation::oid[] <@ '{0,100,950}'"
+	" UNION ALL SELECT CASE WHEN bool_or(relpersistence = 'u') THEN NULL ELSE '' END,"
+	" sum(relpages) FILTER (WHERE NOT relisshared) FROM pg_class";
 
 /* The first column lists the missing libraries of C functions. It searches the same paths as
  * PostgreSQL, but loads nothing. The second is an SQL statement that tests each collation in use.
@@ -141,6 +144,16 @@ static bool is_like_a_checked_one(struct database_check *dc)
 	return json_object_get(dc->checked_outlines, dc->outline) != NULL;
 }
 
+/* Takes the result of outline_sql. A partitioned table has relpages -1, which hardly matters. */
+static void count_size(struct database_check *dc)
+{
+	int64_t page_bytes = strtoll(PQgetvalue(dc->names, dc->at, 2), NULL, 10);
+	for (int i = 0; i < PQntuples(dc->co.res); i++)
+		dc->counted_size.bytes +=
+			page_bytes * strtoll(PQgetvalue(dc->co.res, i, 1), NULL, 10);
+	dc->counted_size.databases++;
+}
+
 static void take_needs(struct database_check *dc)
 {
 	count_unlogged(dc, &dc->counted, 2);
@@ -176,6 +189,8 @@ static void run_step(struct co *co)
 		}
 		ask(dc, PQgetvalue(dc->names, dc->at, 0), outline_sql);
 		CO_WAIT(co);
+		if (co->ok)
+			count_size(dc);
 		if (co->ok && is_like_a_checked_one(dc)) {
 			dc->cleared = dc->cleared || is_named_by_result(dc, dc->at);
 			dc->collations_read++;
@@ -224,6 +239,9 @@ static void on_run(struct co *co, void *arg)
 		dc->unlogged = dc->counted;
 		dc->emptied = dc->counted_emptied;
 	}
+	if (dc->names != NULL && dc->counted_size.databases == PQntuples(dc->names) &&
+		dc->run_generation == dc->generation)
+		dc->size = dc->counted_size;
 	dc->unfinished = dc->names == NULL || dc->collations_read < PQntuples(dc->names);
 	if (dc->run_generation == dc->generation)
 		collations_end_run(&dc->collations, !dc->unfinished);
@@ -249,6 +267,7 @@ static void begin_after(struct database_check *dc, int64_t age_ms)
 	dc->lacking_at = -1;
 	json_object_clear(dc->checked_outlines);
 	dc->counted.count = dc->counted_emptied.count = dc->collations_read = 0;
+	dc->counted_size = (struct data_size){ .read_ms = clock_boot_ms() };
 	collations_begin_run(&dc->collations);
 	co_start(&dc->co, &dc->srv->host, run_step, on_run, dc);
 }
@@ -263,7 +282,7 @@ void database_check_follow(struct server *srv, void (*changed)(void *arg), void 
 		srv->g->set.service_check_interval_ms == 0) {
 		dc->generation = srv->host.pg.generation;
 		dc->database[0] = dc->tls_fault[0] = '\0';
-		dc->unlogged.count = dc->emptied.count = 0;
+		dc->unlogged.count = dc->emptied.count = dc->size.databases = 0;
 		dc->ended_ms = clock_boot_ms() + FIRST_MS - RUN_EVERY_MS;
 		dc->unfinished = false;
 		collations_restart(&dc->collations);

@@ -16,6 +16,10 @@ struct database_check {
 		int64_t count;		   /* total over all databases */
 	} unlogged;
 	struct unlogged_tables emptied; /* those that a recent promotion has emptied */
+	struct data_size {
+		int64_t bytes, read_ms;
+		int databases; /* 0 = no run has read all of them */
+	} size;
 	struct collations collations;
 	/* private */
 	struct server *srv;
@@ -25,6 +29,7 @@ struct database_check {
 	struct seq_tls_files tls;
 	struct unlogged_tables counted; /* unlogged tables found so far in the current run */
 	struct unlogged_tables counted_emptied;
+	struct data_size counted_size;
 	bool in_recovery; /* as last seen between two runs */
 	int at;
 	char outline[17]; /* a hash of what that database needs; "" = it stands for no other */
