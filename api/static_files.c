@@ -12,6 +12,8 @@ EMBED(file_icon, "api/ui/icon.svg");
 EMBED(file_main, "api/ui/main.js");
 EMBED(file_dom, "api/ui/dom.js");
 EMBED(file_panels, "api/ui/panels.js");
+EMBED(file_faults, "api/ui/faults.js");
+EMBED(file_load, "api/ui/load.js");
 EMBED(file_details, "api/ui/details.js");
 EMBED(file_connect, "api/ui/connect.js");
 EMBED(file_backups, "api/ui/backups.js");
@@ -38,6 +40,8 @@ static const struct static_file {
 	{ "/pgregent/ui/main.js", SCRIPT, file_main, file_main_end },
 	{ "/pgregent/ui/dom.js", SCRIPT, file_dom, file_dom_end },
 	{ "/pgregent/ui/panels.js", SCRIPT, file_panels, file_panels_end },
+	{ "/pgregent/ui/faults.js", SCRIPT, file_faults, file_faults_end },
+	{ "/pgregent/ui/load.js", SCRIPT, file_load, file_load_end },
 	{ "/pgregent/ui/details.js", SCRIPT, file_details, file_details_end },
 	{ "/pgregent/ui/connect.js", SCRIPT, file_connect, file_connect_end },
 	{ "/pgregent/ui/backups.js", SCRIPT, file_backups, file_backups_end },

@@ -1,8 +1,9 @@
-// The two pictures: the replication topology, and the lag since the page was opened.
+// The pictures: the replication topology, and charts of the time since the page was opened.
 import {$, el, svg, show, bytes, duration, words, leads, levelOf, stateOf} from './dom.js';
 
 const BOX_HEIGHT = 48, ROW = 58, COMPACT_HEIGHT = 26, COMPACT_ROW = 32, COMPACT_FROM = 9;
-const WINDOW_MS = 15 * 60 * 1000, GAP_MS = 5000, LINES_MAX = 6;
+const GAP_MS = 5000, LINES_MAX = 6, LAG_SHOWN_BYTES = 1024 * 1024;
+export const WINDOW_MS = 15 * 60 * 1000;
 
 const cut = (text, length) => text.length > length ? `${text.slice(0, Math.max(1, length - 1))}…` : text;
 
@@ -87,25 +88,38 @@ export function recordLag({members, dcs}) {
   }
 }
 
+// Each line is a list of runs of [time in ms, value]. It is interrupted between two runs, where the page had no data.
+export function chart(parent, {lines, top, height, format, label}) {
+  const now = Date.now(), span = Math.max(60000, Math.ceil((now - Math.min(...lines.map(runs => runs[0][0][0]))) / 60000) * 60000);
+  const width = Math.max(200, parent.clientWidth), left = 56, right = width - 6, upper = 8, lower = height - 22;
+  const x = t => (right - (now - t) / span * (right - left)).toFixed(1), y = n => (lower - n / top * (lower - upper)).toFixed(1);
+  const path = runs => runs.flatMap(run => run.map(([t, n], i) => i ? `L${x(t)} ${y(n)}` : `M${x(t)} ${y(n)}h0`)).join('');
+  return svg('svg', {width, height, role: 'img', 'aria-label': `${label} in the last ${duration(span / 1000)}`},
+    [0, top / 2, top].flatMap(n => [
+      svg('path', {class: 'grid', d: `M${left} ${y(n)}H${right}`}),
+      svg('text', {x: left - 8, y: y(n), dy: 4, 'text-anchor': 'end'}, n ? format(n) : '0')]),
+    svg('text', {x: left, y: lower + 18}, `${duration(span / 1000)} ago`),
+    svg('text', {x: right, y: lower + 18, 'text-anchor': 'end'}, 'now'),
+    lines.map((runs, i) => svg('path', {class: `line series${i}`, d: path(runs)})));
+}
+
+// Begins a new run at each point for which breaks(previous, point) is true.
+export function runsOf(points, breaks) {
+  const runs = [];
+  points.forEach((point, i) => i && !breaks(points[i - 1], point) ? runs.at(-1).push(point) : runs.push([point]));
+  return runs;
+}
+
+// A small lag is normal, and the table of members shows it.
 export function showLag({members}) {
   const all = members.filter(m => samples.has(m.name))
     .map(member => ({member, points: samples.get(member.name), peak: Math.max(...samples.get(member.name).map(p => p[1]))}));
-  if (all.length === 0) return show($('lag'), el('p', {class: 'muted'}, 'No replica reports a lag.'));
+  $('lag-panel').hidden = !all.some(line => line.peak >= LAG_SHOWN_BYTES);
+  if ($('lag-panel').hidden) return;
   const worst = [...all].sort((a, b) => b.peak - a.peak).slice(0, LINES_MAX), lines = all.filter(line => worst.includes(line));
-  const now = Date.now(), span = Math.max(60000, Math.ceil((now - Math.min(...lines.map(l => l.points[0][0]))) / 60000) * 60000);
-  const top = 2 ** Math.ceil(Math.log2(Math.max(2048, worst[0].peak)));
-  const width = Math.max(200, $('lag').clientWidth), left = 56, right = width - 6, upper = 8, lower = 138;
-  const x = t => (right - (now - t) / span * (right - left)).toFixed(1), y = n => (lower - n / top * (lower - upper)).toFixed(1);
-  // The line is interrupted where the page had no data.
-  const path = points => points.map(([t, n], i) => i && t - points[i - 1][0] < GAP_MS ? `L${x(t)} ${y(n)}` : `M${x(t)} ${y(n)}h0`).join('');
   show($('lag'),
-    svg('svg', {width, height: lower + 22, role: 'img', 'aria-label': `Lag in the last ${duration(span / 1000)}: at most ${bytes(worst[0].peak)}`},
-      [0, top / 2, top].flatMap(n => [
-        svg('path', {class: 'grid', d: `M${left} ${y(n)}H${right}`}),
-        svg('text', {x: left - 8, y: y(n), dy: 4, 'text-anchor': 'end'}, n ? bytes(n) : '0')]),
-      svg('text', {x: left, y: lower + 18}, `${duration(span / 1000)} ago`),
-      svg('text', {x: right, y: lower + 18, 'text-anchor': 'end'}, 'now'),
-      lines.map((l, i) => svg('path', {class: `line series${i}`, d: path(l.points)}))),
+    chart($('lag'), {lines: lines.map(l => runsOf(l.points, (a, b) => b[0] - a[0] >= GAP_MS)), top: 2 ** Math.ceil(Math.log2(worst[0].peak)),
+      height: 160, format: bytes, label: `A lag of at most ${bytes(worst[0].peak)}`}),
     el('ul', {class: 'legend'}, lines.map((l, i) => el('li', {class: `series${i}`}, `${l.member.name}: ${bytes(l.member.lag_bytes)}`))),
     all.length > lines.length && el('p', {class: 'muted'}, `The ${lines.length} of ${all.length} replicas with the highest lag.`));
 }

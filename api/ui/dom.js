@@ -28,7 +28,8 @@ export function show(parent, ...children) {
     } else if (old instanceof Text) {
       if (old.data !== node.data) old.textContent = node.data;
     } else if (!old.isEqualNode(node)) {
-      for (const name of old.getAttributeNames()) if (!node.hasAttribute(name)) old.removeAttribute(name);
+      // The reader has set `open`, by unfolding a <details>.
+      for (const name of old.getAttributeNames()) if (!node.hasAttribute(name) && name !== 'open') old.removeAttribute(name);
       for (const {name, value} of node.attributes) old.setAttribute(name, value);
       show(old, [...node.childNodes]);
     }
@@ -67,6 +68,8 @@ export function clock(time) {
 }
 
 export const words = name => String(name ?? 'unknown').replaceAll('_', ' ');
+
+export const capitalized = text => text.charAt(0).toUpperCase() + text.slice(1);
 
 export const leads = member => member.role === 'leader' || member.role === 'standby_leader';
 

@@ -53,6 +53,7 @@ function showAccess() {
   show($('access-text'), text);
   $('logout').hidden = !access.until;
   $('access').hidden = !text;
+  $('access').classList.toggle('lacks', Boolean(obstacle()));
 }
 
 export function setMember(name) {

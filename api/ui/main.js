@@ -1,6 +1,8 @@
 // Reads the event stream, and marks the page when its data is not current.
 import {$, show, clock} from './dom.js';
 import {showPanels, showEvents} from './panels.js';
+import {markDown} from './faults.js';
+import {recordCommits, showLoad} from './load.js';
 import {showDetails} from './details.js';
 import {showConnect} from './connect.js';
 import {showBackups} from './backups.js';
@@ -37,6 +39,7 @@ function showFreshness(lost) {
 function showCharts() {
   if (!status) return;
   showTopology(status);
+  showLoad(status);
   showLag(status);
 }
 
@@ -45,7 +48,9 @@ function onStatus(next) {
   status.members.sort((a, b) => a.name.localeCompare(b.name, 'en', {numeric: true}));
   document.querySelector('main').hidden = false;
   setMember(status.observer);
+  markDown(status);
   recordLag(status);
+  recordCommits(status);
   showPanels(status);
   showConnect(status);
   showBackups(status);

@@ -1,41 +1,63 @@
 // The parts of the page that are text: health, conditions, members, events and history.
 import {$, el, show, bytes, duration, clock, words, leads, levelOf, stateOf} from './dom.js';
+import {faultsOf, headlineOf} from './faults.js';
 
-const HEADLINES = {ok: 'Healthy', warning: 'Needs attention', critical: 'Critical'};
+const PROMOTION_SHOWN_MS = 24 * 3600 * 1000;
 
 const button = (action, text) => el('button', {type: 'button', 'data-action': action}, text);
 const badge = (level, text) => el('span', {class: `badge ${level}`}, text);
 const note = text => el('li', {class: 'muted'}, text);
 
-function showHealth({health, settings, members, leader}) {
+// The verdict of an answer stands before its colon. Only that is highlighted, because the reason can be long.
+function answer(title, {text}, bad) {
+  const [, verdict, reason] = /^([^:]{1,40}): (.*)/s.exec(text) ?? [null, text];
+  return el('div', {}, el('dt', {}, title), el('dd', {class: bad && 'no'}, verdict), reason && el('dd', {class: 'muted'}, reason));
+}
+
+// The agent's reason explains the majority of etcd, which the entry of the lost node does too.
+function failoverAnswer({failover}, faults) {
+  const down = faults.find(f => f.causes[0].name === 'etcd_node_down' && f.lost);
+  return down && failover.text.startsWith('no: a node is down') ? {...failover, text: `no: not while ${down.title}`} : failover;
+}
+
+function lastPromotion({history, time}) {
+  const h = history.at(-1), age = new Date(time) - new Date(h?.time ?? NaN);
+  return h?.new_leader && age < PROMOTION_SHOWN_MS ? `${h.new_leader} was promoted at ${clock(h.time)}, ${duration(age / 1000)} ago.` : '';
+}
+
+function showHealth(status, faults) {
+  const {health, settings, members, leader} = status;
   $('health').className = `wide ${health.level}`;
-  show($('level'), HEADLINES[health.level] ?? health.level);
-  const answer = (title, {ok, text}) =>
-    el('div', {}, el('dt', {}, title), el('dd', {class: ok === false || ok === null ? 'no' : null}, text));
+  show($('level'), headlineOf(status, faults));
+  show($('severity'), health.level !== 'ok' && badge(health.level, health.level));
+  show($('promotion'), lastPromotion(status));
+  const yesOrNo = (title, a) => a && answer(title, a, a.ok === false || a.ok === null);
   show($('answers'),
-    answer('Accepts writes', health.writes),
-    answer('Survives the loss of the leader', health.failover),
-    answer('A failover could lose', health.data_loss),
-    answer('Nodes that may fail', health.may_fail),
-    health.reboot && answer('A node may be rebooted', health.reboot),
-    health.other_site && answer('Other site', health.other_site));
+    yesOrNo('Accepts writes', health.writes),
+    yesOrNo('Survives the loss of the leader', failoverAnswer(health, faults)),
+    answer('A failover could lose', health.data_loss, false),
+    answer('Nodes that may fail', health.may_fail, !health.may_fail.nodes),
+    yesOrNo('A node may be rebooted', health.reboot),
+    yesOrNo('Other site', health.other_site));
   show($('cluster-actions'),
     settings.pause ? button('resume', 'Resume…') : button('pause', 'Pause…'),
     leader != null && members.length > 1 && button('switchover', 'Switch over…'));
 }
 
-function showConditions({conditions, time}) {
-  const since = c => c.since ? `since ${clock(c.since)} (${duration((new Date(time) - new Date(c.since)) / 1000)})` : '';
-  $('conditions-panel').hidden = conditions.length === 0;
-  // Conditions of one kind that have the same hint are listed together.
-  const groups = new Map();
-  for (const c of conditions) groups.set(c.name + c.hint, [...groups.get(c.name + c.hint) ?? [], c]);
-  show($('conditions'), [...groups.values()].map(group => el('li', {'data-name': group[0].name},
-    badge(group[0].level, group[0].level),
+// The messages of conditions of one kind, and each of their hints once.
+const described = conditions => [
+  ...conditions.map(c => el('p', {}, c.member != null && `${c.member}: `, c.message, ' ', el('span', {class: 'muted'}, c.name))),
+  ...[...new Set(conditions.map(c => c.hint).filter(Boolean))].map(hint => el('p', {class: 'hint'}, `Hint: ${hint}`))];
+
+function showFaults({time}, faults) {
+  $('conditions-panel').hidden = faults.length === 0;
+  show($('conditions'), faults.map(({title, level, since, causes, effects}) => el('li', {'data-name': causes[0].name},
+    badge(level, level),
     el('div', {},
-      group.map(c => el('p', {}, el('strong', {}, `${c.member ?? 'Cluster'}: `), c.message, ' ', el('span', {class: 'muted'}, since(c)))),
-      group[0].hint ? el('p', {class: 'hint'}, `Hint: ${group[0].hint}`) : null,
-      el('p', {class: 'muted'}, group[0].name)))));
+      el('div', {class: 'bar'}, el('h3', {}, title), since && el('span', {class: 'muted'}, `since ${clock(since)} (${duration((new Date(time) - since) / 1000)})`)),
+      described(causes),
+      effects.length > 0 && el('details', {},
+        el('summary', {class: 'muted'}, `${effects.length} related condition${effects.length === 1 ? '' : 's'}`), effects.flatMap(c => described([c])))))));
 }
 
 function progressOf({progress: p}) {
@@ -117,13 +139,17 @@ function showGroups({citus_group: own, citus_groups: groups = []}) {
     el('td', {}, el('div', {class: 'actions'}, actionsOf(m, null)))))));
 }
 
+// PostgreSQL writes these words for every promotion, and readers mistake them for its cause.
+const reasonOf = h => (h.reason ?? '').replace(/^no recovery target specified(; |$)/, '');
+
 function showHistory({history}) {
+  $('history-panel').hidden = history.length === 0;
   const rows = history.map(h => el('li', {},
     el('time', {}, clock(h.time)),
     el('div', {},
       el('p', {}, el('strong', {}, `Timeline ${h.timeline + 1}`), h.new_leader ? `: ${h.new_leader} was promoted` : null),
-      el('p', {class: 'muted'}, `Timeline ${h.timeline} ended at ${h.lsn ?? 'an unknown LSN'}`, h.reason ? `: ${h.reason}` : null))));
-  show($('history'), rows.length ? rows.reverse() : note('No promotion is recorded.'));
+      el('p', {class: 'muted'}, `Timeline ${h.timeline} ended at ${h.lsn ?? 'an unknown LSN'}`, reasonOf(h) && `: ${reasonOf(h)}`))));
+  show($('history'), rows.reverse());
 }
 
 export function showEvents(rows) {
@@ -136,8 +162,9 @@ export function showPanels(status) {
   show($('scope'), status.citus_group == null ? status.scope : `${status.scope}, Citus group ${status.citus_group}`);
   show($('observer'), `As seen by ${status.observer} at ${clock(status.time)}`);
   show($('events-title'), `Recent events on ${status.observer}`);
-  showHealth(status);
-  showConditions(status);
+  const faults = faultsOf(status);
+  showHealth(status, faults);
+  showFaults(status, faults);
   show($('members').tBodies[0], [...status.members.map(m => memberRow(m, status)), ...otherNodeRows(status)]);
   showGroups(status);
   showHistory(status);

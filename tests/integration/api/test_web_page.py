@@ -1,15 +1,18 @@
-"""The web page in headless Chromium, on a real cluster with a REST login. One cluster and one browser serve all steps."""
+"""The web page in headless Chromium, on real clusters. One cluster and one browser serve all steps of a test."""
+import contextlib
 import json
 import os
 import signal
+import subprocess
 
+import psycopg2
 import pytest
 
 from basics.browser import ENTER, ESCAPE, TAB, Browser
 from members.cluster import Member
 from members.ctl_rig import Ctl
 from failures.faults import settled
-from basics.util import freeze, wait_until
+from basics.util import freeze, pg_bin, wait_until
 
 MARKUP = "<img src=x onerror=document.title=1>"
 
@@ -35,7 +38,7 @@ def check_rendering(c, page):
     page.open(n1)
     page.wait_text("#answers", "yes, on n0")
     page.wait_text("#topology", "n0: leader")
-    page.wait_text("#lag .legend", "n1")
+    assert "Timeline history" not in page.text("h2")
     page.wait_text("#live", "Live")
     page.wait_text("#details [data-name=n0]", "n1 (physical, active) retains")
     page.wait_text("#connect [data-name=direct]", "127.0.0.1:%d" % n0.pg)
@@ -98,13 +101,16 @@ def check_switchover_by_keyboard(c, page):
     assert settled(c) is n1
     page.wait_text("#answers", "yes, on n1")
     page.wait_text("#history", "Timeline 2: n1 was promoted")
+    page.wait_text("#promotion", "n1 was promoted at")
     page.wait_text("#events", "n1")
+    assert "recovery target" in c.store.get("history") and "recovery target" not in page.text("main")
 
 
 def check_other_commands(c, page):
     n0 = c.members[0]
     confirm(page, "pause", "no automatic failover", "Maintenance mode is on")
     page.wait_text("#conditions [data-name=maintenance_mode]", "since")
+    page.wait_text("#level", "The cluster is in maintenance mode")
     confirm(page, "resume", "leaves maintenance mode", "Maintenance mode is off")
     page.wait_text("#answers", "n0 would take over")
     page.open(n0)
@@ -186,3 +192,174 @@ def test_the_lease_names_the_voters_of_fast_failover(make, page):
     c = make(n=2, ttl=60, fast_failover="10s", synchronous_mode="quorum")
     page.open(c.leader())
     page.wait_text("#details", "fast_failover after 10000 ms, voted by n1")
+
+
+def rendered(page, module, function, statuses, selector):
+    """Passes each status to that function of the page, and returns the visible texts. The stream cannot come between the two."""
+    return page.js("""const [module, name, statuses, selector] = arguments;
+        return import(new URL(module, document.querySelector('script[type=module]').src)).then(m => {
+            statuses.forEach(status => m[name](status));
+            return [...document.querySelectorAll(selector)].filter(e => e.checkVisibility()).map(e => e.textContent);
+        })""", module, function, statuses, selector)
+
+
+def condition(name, member=None, level="warning", **fields):
+    return {"name": name, "member": member, "level": level, "fields": {k.rstrip("_"): v for k, v in fields.items()},
+            "message": "message of " + name, "hint": "hint of " + name, "since": None}
+
+
+def node(name, responds):
+    return {"name": name, "address": "192.0.2.1:2222", "votes": True, "responds": responds}
+
+
+ETCD_DOWN = condition("etcd_node_down", member_="Db-2 (192.0.2.1:2222)")
+NO_WRITES = {"ok": False, "text": "no: the cluster has no leader"}
+# Each row has the level, the conditions, other changes to a healthy status, the headline, and the titles of the entries.
+FAULTS = [
+    ("warning", [ETCD_DOWN, condition("member_missing", slot="db_2"), condition("slot_inactive", "n0", slot="db_2"),
+                 condition("no_failover_candidate")], {"nodes": [node("Db-2", False)]}, "Db-2 is down", ["Db-2 is down"]),
+    ("warning", [condition("backup_too_old", "n0"), condition("slot_inactive", "n0", slot="other"), ETCD_DOWN], {"nodes": [node("Db-2", False)]},
+     "Db-2 is down, and 2 more faults", ["Db-2 is down", "n0: backup too old", "n0: slot inactive"]),
+    ("warning", [ETCD_DOWN], {"nodes": [node("n1", False)], "n1": {"api_responds": True}}, "The etcd of n1 does not respond", None),
+    ("warning", [ETCD_DOWN], {"nodes": [node("n1", False)], "n1": {"api_responds": False}}, "n1 is down", None),
+    ("critical", [condition("second_primary", "n1", "critical", member_="Db-2"), ETCD_DOWN], {"nodes": [node("Db-2", False)]},
+     "Split brain: n1 runs as a second primary, and 1 more fault", ["Split brain: n1 runs as a second primary", "Db-2 is down"]),
+    ("critical", [condition("embedded_etcd_unavailable", "n0", "critical")], {"nodes": [node("Db-2", False)], "reachable": False},
+     "n0 cannot reach the DCS", None),
+    ("warning", [condition("port_in_use", "n1"), condition("postgres_down", "n1"), condition("postgres_down", "n0")], {},
+     "n1: port in use, and 1 more fault", ["n1: port in use", "PostgreSQL is down on n0"]),
+    ("warning", [condition("wal_volume_low", "n0"), condition("wal_volume_low", "n1")], {}, "n0 and n1: WAL volume low", None),
+    ("critical", [condition("backup_too_old", "n0")], {"writes": NO_WRITES}, "The cluster has no leader, and 1 more fault", ["n0: backup too old"]),
+    ("ok", [condition("restart_pending", "n0", "info")], {}, "Healthy", ["n0: restart pending"]),
+    ("warning", [condition("of_a_later_release", MARKUP)], {}, MARKUP + ": of a later release", None),
+]
+
+
+def check_faults_are_named(c, page):
+    for level, conditions, other, headline, titles in FAULTS:
+        status = json.loads(c.members[0].status("/pgregent/status")[1])
+        status["conditions"] = conditions
+        status["health"].update(level=level, writes=other.get("writes", status["health"]["writes"]))
+        status["dcs"].update(nodes=other.get("nodes", []), reachable=other.get("reachable", True))
+        for member in status["members"]:
+            member.update(other.get(member["name"], {}))
+        assert rendered(page, "panels.js", "showPanels", [status], "#level, #conditions h3, main img") == [headline, *(titles or [headline])]
+        entries, = rendered(page, "panels.js", "showPanels", [status], "#conditions")
+        assert all(x["message"] in entries and x["hint"] in entries for x in conditions), entries
+
+
+def check_a_lost_member_is_the_headline(c, page):
+    c.members[1].proc.signal(signal.SIGTERM)
+    page.wait_text("#level", "n1 is down or was removed", 90)
+    assert page.text("#conditions h3") == "n1 is down or was removed"
+    assert "none" in page.text("#answers .no")
+
+
+def test_the_headline_names_the_cause(make, page):
+    c = make(n=2, ttl=30, retry_timeout=3)
+    page.open(c.members[0])
+    page.wait_text("#level", "Healthy")
+    check_faults_are_named(c, page)
+    check_a_lost_member_is_the_headline(c, page)
+    assert page.errors() == []
+
+
+def figure(page, name):
+    """The number that the page shows, or None."""
+    word = page.text("#load [data-name=%s] strong" % name).removeprefix("about ").split(" ")[0].replace(",", "")
+    return float(word) if word[:1].isdigit() else None
+
+
+def wait_figure(page, name, low, high, bound=60):
+    wait_until(lambda: (n := figure(page, name)) is not None and low <= n <= high, bound, lambda: page.text("#load"), every=0.2)
+
+
+def commit(m, database, count):
+    script = "DO $$ BEGIN FOR i IN 1..%d LOOP COMMIT; END LOOP; END $$" % count
+    subprocess.run([pg_bin("psql"), "-Xq", "-h", "127.0.0.1", "-p", str(m.pg), "-U", "postgres", database, "-c", script], check=True, timeout=60)
+
+
+def next_rates(m, count=2):
+    """The member's next measurements of its commits a second. A report without one is left out."""
+    rates = []
+
+    def measured():
+        commits = json.loads(m.status("/pgregent/member")[1])["load"]["commits"]
+        if commits and commits["age_ms"] < 1500 and (commits["per_s"], commits["span_ms"]) not in rates:
+            rates.append((commits["per_s"], commits["span_ms"]))
+        return len(rates) > count
+    wait_until(measured, 60, lambda: "more rates than %s" % rates, every=0.5)
+    return [rate for rate, _ in rates]
+
+
+def check_figures(c, page):
+    n0 = c.members[0]
+    wait_figure(page, "connections", 1, 7)
+    page.wait_text("#load [data-name=connections]", "of 57")
+    with contextlib.ExitStack() as stack:
+        for _ in range(12):
+            stack.enter_context(contextlib.closing(psycopg2.connect(host="127.0.0.1", port=n0.pg, user="postgres")))
+        wait_figure(page, "connections", 13, 19)
+    with open(script := c.base + "/select.sql", "w") as f:
+        f.write("SELECT FROM big LIMIT 1")  # A session that reads no table reports its commits only when it ends.
+    with subprocess.Popen([pg_bin("pgbench"), "-n", "-f", script, "-R", "200", "-T", "120", "-h", "127.0.0.1", "-p", str(n0.pg), "-U", "postgres",
+                           "postgres"]) as bench:
+        try:
+            wait_figure(page, "commits", 160, 260)
+        finally:
+            bench.kill()
+    wait_figure(page, "commits", 0, 30)
+    assert page.js("return document.querySelector('#commits .line').getBBox().height") > 30
+    megabytes = float(n0.sql("SELECT sum(pg_database_size(oid)) / 2 ^ 20 FROM pg_database WHERE NOT datistemplate")[0][0])
+    wait_figure(page, "data", 0.8 * megabytes, megabytes, 90)
+    assert " MB" in page.text("#load [data-name=data]")
+
+
+def check_no_false_rate(c, page):
+    """A false rate would be negative, or have the large count of a database in it."""
+    n0, n1 = c.members
+    for m in c.members:
+        commit(m, "shop", 50000)
+    wait_until(lambda: max(next_rates(n0, 1)) < 100, 60, "the commits are counted")
+    for statement in ("ALTER DATABASE shop RENAME TO store", "SELECT pg_stat_reset()"):
+        n0.sql(statement)
+        assert all(0 <= rate < 100 for rate in next_rates(n0)), statement
+    assert json.loads(n1.status("/pgregent/member")[1])["load"]["commits"] is None
+    assert n0.post_when_free("/switchover", {"leader": "n0", "candidate": "n1"})[0] == 200
+    assert all(0 <= rate < 100 for rate in next_rates(n1))
+    page.wait_text("#load-title", "Load on n1")
+    wait_figure(page, "commits", 0, 100)
+
+
+def check_old_and_unknown_figures(c, page):
+    def status(**leader):
+        return {"leader": "n7", "observer": "n7", "dcs": {"reachable": True}, "members": [{"name": "n7", "role": "leader", **leader}]}
+    old = {"connections": {"count": 5, "limit": 97, "age_ms": 45000}, "commits": {"per_s": 7, "span_ms": 4000, "age_ms": 45000}, "data": None}
+    assert rendered(page, "load.js", "showLoad", [status(load=old)], "#load .old p") == ["as of 45 s ago"] * 2
+    for unknown in (status(), {**status(load=old, role="replica"), "leader": None}):
+        assert rendered(page, "load.js", "showLoad", [unknown], "#load strong") == ["unknown"] * 3
+
+
+def check_lag_has_a_chart_only_when_it_is_large(c, page):
+    n0, n1 = c.members
+    small = {"dcs": {"reachable": True}, "members": [{"name": "n7", "lag_bytes": 9000}]}
+    rendered(page, "charts.js", "recordLag", [small], "#lag-panel")
+    assert rendered(page, "charts.js", "showLag", [small], "#lag-panel") == []
+    receiver = n0.sql("SELECT pid FROM pg_stat_wal_receiver")[0][0]
+    freeze(receiver)
+    try:
+        n1.sql("CREATE TABLE more AS SELECT generate_series(1, 50000)")
+        page.wait_text("#lag .legend", "n0")
+    finally:
+        os.kill(receiver, signal.SIGCONT)
+
+
+def test_the_load_of_the_leader(make, page):
+    c = make(n=2, ttl=30, retry_timeout=3)
+    n0, n1 = c.members
+    n0.sql("CREATE DATABASE shop")
+    n0.sql("CREATE TABLE big AS SELECT repeat('x', 1000) FROM generate_series(1, 20000); ANALYZE big")
+    page.open(n1)
+    for step in (check_figures, check_no_false_rate, check_old_and_unknown_figures, check_lag_has_a_chart_only_when_it_is_large):
+        step(c, page)
+        assert page.errors() == [], step.__name__
