@@ -3,14 +3,16 @@ import contextlib
 import hashlib
 import json
 import os
+import signal
 import ssl
+import subprocess
 
 import pytest
 
 from basics.browser import ESCAPE, Browser
-from basics.util import give_to_pg_user, wait_until
+from basics.util import give_to_pg_user, pg_bin, wait_until
 from features.one_address import VIP, wait_holder
-from namespaces.machines import machines_on_bridge, wait_cluster
+from namespaces.machines import PASSWORD, create_application, machines_on_bridge, three_commands, wait_cluster, wait_ok
 
 pytestmark = pytest.mark.root
 
@@ -81,16 +83,22 @@ def copied(page, selector):
     return page.js("return navigator.clipboard.readText()")
 
 
-def save_pictures(page):
-    """PGREGENT_PICTURES=DIRECTORY renews docs/images/ui.png."""
-    page.driver.execute_cdp_cmd("Emulation.setScrollbarsHidden", {"hidden": True})
-    for width, name in ((390, "ui-narrow.png"), (1280, "ui.png")):
+def check_widths(page, name):
+    """With PGREGENT_PICTURES=DIRECTORY it also saves the whole page at each width."""
+    for width in (390, 1280):
         page.resize(width)
         wait_until(lambda: page.js("return document.documentElement.scrollWidth <= innerWidth"), 30, f"the page fits into {width} px")
-        if directory := os.environ.get("PGREGENT_PICTURES"):
-            page.resize(width, page.js("return Math.ceil(document.querySelector('#details-panel').getBoundingClientRect().bottom + scrollY + 14)"))
-            page.js("document.activeElement.blur(); scrollTo(0, 0)")
-            page.driver.save_screenshot(os.path.join(directory, name))
+        save_picture(page, f"{name}-{width}.png", width, "main")
+
+
+def save_picture(page, name, width, last):
+    """The picture ends below the element `last`."""
+    if directory := os.environ.get("PGREGENT_PICTURES"):
+        page.driver.execute_cdp_cmd("Emulation.setScrollbarsHidden", {"hidden": True})
+        page.resize(width)
+        page.resize(width, page.js("return Math.ceil(document.querySelector(arguments[0]).getBoundingClientRect().bottom + scrollY + 14)", last))
+        page.js("document.activeElement.blur(); scrollTo(0, 0)")
+        page.driver.save_screenshot(os.path.join(directory, name))
 
 
 def test_the_page_at_the_virtual_ip_has_strings_and_backups(work):
@@ -114,7 +122,7 @@ def test_the_page_at_the_virtual_ip_has_strings_and_backups(work):
         page.wait_text("#details [data-name=node3]", "6432, to node1")
         page.wait_text("#backups", "a restore last succeeded", 180)
         page.wait_text("#level", "Healthy", 120)
-        save_pictures(page)
+        check_widths(page, "healthy")
 
         page.driver.execute_cdp_cmd("Browser.grantPermissions", {"permissions": ["clipboardReadWrite", "clipboardSanitizedWrite"]})
         strings = {s["driver"]: s for s in json.loads(first.ok("pgregentctl", "connect", "--format", "json"))["strings"]}
@@ -127,4 +135,57 @@ def test_the_page_at_the_virtual_ip_has_strings_and_backups(work):
         # The open page follows the address to another node.
         first.power_off()
         page.wait_text("body:has(#stale[hidden]) #members [data-name=node1]", "down", 180)
+        assert page.errors() == []
+
+
+@contextlib.contextmanager
+def application(machines):
+    """Eight clients that insert 100 rows a second together, and connect again after an error."""
+    with open(script := machines[0].disk + "/insert.sql", "w") as f:
+        f.write("INSERT INTO t VALUES (1)")
+    target = f"host={','.join(m.address for m in machines)} user=app dbname=postgres target_session_attrs=read-write connect_timeout=2 " \
+        "tcp_user_timeout=2000 keepalives_idle=1 keepalives_interval=1"
+    clients = subprocess.Popen(["sh", "-c", 'while :; do "$@"; sleep 0.2; done', "sh", pg_bin("pgbench"), "-n", "-c", "8", "-R", "100", "-T", "600",
+                                "-f", script, target], env=dict(os.environ, PGPASSWORD=PASSWORD), start_new_session=True)
+    try:
+        yield
+    finally:
+        os.killpg(clients.pid, signal.SIGKILL)
+        clients.wait()
+
+
+def wait_charted(page, runs, points):
+    """The chart of commits has so many lines, and the last has so many measurements."""
+    def drawn():
+        lines = page.js("return document.querySelector('#commits .line')?.getAttribute('d') ?? ''").split("M")[1:]
+        return len(lines) >= runs and lines[-1].count("L") + 1 >= points
+    wait_until(drawn, 120, lambda: page.text("main"), every=0.5)
+
+
+def test_a_lost_machine_is_one_fault(work):
+    """PGREGENT_PICTURES=DIRECTORY saves ui.png for docs/images. The cluster has the default lease."""
+    with machines_on_bridge(work, 3) as machines, contextlib.closing(Browser(work, [m.address for m in machines])) as page:
+        leader = three_commands(machines)
+        others = [m for m in machines if m is not leader]
+        create_application(leader)
+        leader.sql("INSERT INTO t SELECT generate_series(1, 500000); ANALYZE t")
+        with application([*others, leader]):
+            wait_ok(leader)
+            page.driver.get(others[0].ok("pgregentctl", "ui").strip())
+            page.wait_text("#access", "Logged in until")
+            wait_charted(page, 1, 8)
+            leader.power_off()
+            page.wait_text("#level", f"{leader.name} is down")
+            page.wait_text("#conditions", "has left the cluster", 90)
+            page.wait_text("#load [data-name=data]", "about")
+            wait_charted(page, 2, 3)
+            save_picture(page, "ui.png", 1160, "section:has(#load)")
+            assert page.text("#level") == page.text("#conditions li:has(.warning) h3") == f"{leader.name} is down"
+            assert page.text("#answers .no").split("\n") == ["no", "none", "no"] and "majority" not in page.text("#answers")
+            assert page.text("#load-title") == "Load on " + wait_cluster(others, "Quorum Standby").name
+            page.activate("#conditions summary")
+            seen = page.text("#observer")
+            wait_until(lambda: page.text("#observer") != seen, 30, "the next status")
+            assert "member_missing" in page.text("#conditions details p")
+            check_widths(page, "incident")
         assert page.errors() == []
