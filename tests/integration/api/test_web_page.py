@@ -110,7 +110,6 @@ def check_other_commands(c, page):
     n0 = c.members[0]
     confirm(page, "pause", "no automatic failover", "Maintenance mode is on")
     page.wait_text("#conditions [data-name=maintenance_mode]", "since")
-    page.wait_text("#level", "The cluster is in maintenance mode")
     confirm(page, "resume", "leaves maintenance mode", "Maintenance mode is off")
     page.wait_text("#answers", "n0 would take over")
     page.open(n0)
@@ -258,7 +257,9 @@ def check_a_lost_member_is_the_headline(c, page):
 def test_the_headline_names_the_cause(make, page):
     c = make(n=2, ttl=30, retry_timeout=3)
     page.open(c.members[0])
-    page.wait_text("#level", "Healthy")
+    for pause, headline in ((True, "The cluster is in maintenance mode"), (None, "Healthy")):
+        assert c.members[0].status("/config", "PATCH", {"pause": pause})[0] == 200
+        page.wait_text("#level", headline)
     check_faults_are_named(c, page)
     check_a_lost_member_is_the_headline(c, page)
     assert page.errors() == []
