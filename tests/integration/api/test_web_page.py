@@ -275,18 +275,23 @@ def wait_figure(page, name, low, high, bound=60):
     wait_until(lambda: (n := figure(page, name)) is not None and low <= n <= high, bound, lambda: page.text("#load"), every=0.2)
 
 
-def commit(m, database, count):
+def commit(m, database, count, first="SELECT"):
     script = "DO $$ BEGIN FOR i IN 1..%d LOOP COMMIT; END LOOP; END $$" % count
-    subprocess.run([pg_bin("psql"), "-Xq", "-h", "127.0.0.1", "-p", str(m.pg), "-U", "postgres", database, "-c", script], check=True, timeout=60)
+    subprocess.run([pg_bin("psql"), "-Xq", "-h", "127.0.0.1", "-p", str(m.pg), "-U", "postgres", database, "-c", first, "-c", script],
+                   check=True, timeout=60)
+
+
+def commits_of(m):
+    return json.loads(m.status("/pgregent/member")[1])["load"]["commits"]
 
 
 def next_rates(m, count=2):
-    """The member's next measurements of its commits a second. A report without one is left out."""
+    """The last measurement of the commits a second, and so many more. A report without one is left out."""
     rates = []
 
     def measured():
-        commits = json.loads(m.status("/pgregent/member")[1])["load"]["commits"]
-        if commits and commits["age_ms"] < 1500 and (commits["per_s"], commits["span_ms"]) not in rates:
+        commits = commits_of(m)
+        if commits and (commits["per_s"], commits["span_ms"]) not in rates:
             rates.append((commits["per_s"], commits["span_ms"]))
         return len(rates) > count
     wait_until(measured, 60, lambda: "more rates than %s" % rates, every=0.5)
@@ -325,7 +330,10 @@ def check_no_false_rate(c, page):
     for statement in ("ALTER DATABASE shop RENAME TO store", "SELECT pg_stat_reset()"):
         n0.sql(statement)
         assert all(0 <= rate < 100 for rate in next_rates(n0)), statement
-    assert json.loads(n1.status("/pgregent/member")[1])["load"]["commits"] is None
+    # The counter passes its old value before the next sample, so the difference would be positive and too small.
+    commit(n0, "postgres", 3000, first="SELECT pg_stat_reset()")
+    wait_until(lambda: commits_of(n0) is None, 20, "the rate is unknown", every=0.3)
+    assert commits_of(n1) is None
     assert n0.post_when_free("/switchover", {"leader": "n0", "candidate": "n1"})[0] == 200
     assert all(0 <= rate < 100 for rate in next_rates(n1))
     page.wait_text("#load-title", "Load on n1")
