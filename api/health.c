@@ -209,8 +209,12 @@ unsigned health_readiness(const struct health_facts *f, const struct health_quer
 {
 	if (f->lease_valid)
 		return YES;
-	if (f->diverged || f->mem_state != PG_STATE_RUNNING || !f->query_ok ||
-		strcmp(health_replication_state(f), "streaming") != 0)
+	if (q->failover && !f->settled)
+		return NO;
+	/* Each switchover interrupts the stream for a moment. */
+	bool streams = strcmp(health_replication_state(f), "streaming") == 0 ||
+		       (q->failover && f->in_recovery && f->now_ms < f->stream_due_ms);
+	if (f->diverged || f->mem_state != PG_STATE_RUNNING || !f->query_ok || !streams)
 		return NO;
 	if (!f->cluster_present && f->latest_end_lsn == 0)
 		return f->failsafe_active ? YES : NO;

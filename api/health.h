@@ -23,7 +23,9 @@ struct health_facts {
 	int64_t now_ms, next_cycle_ms, ttl_ms;
 	uint64_t last_lsn; /* optime of C */
 	int64_t max_lag_on_failover;
-	uint64_t logs_lost; /* lines, by worker and api */
+	bool settled;	       /* see struct settling */
+	int64_t stream_due_ms; /* the same */
+	uint64_t logs_lost;    /* lines, by worker and api */
 	/* of the status query */
 	bool query_ok, in_recovery;
 	bool not_asked; /* a role or lease question: nothing is known of the query, also no failure
@@ -42,7 +44,7 @@ struct health_query {
 	bool lag_given; /* and can be read */
 	int64_t lag;
 	const char *replication_state; /* NULL = not asked */
-	bool mode_write;
+	bool mode_write, failover;
 	unsigned tag_count;
 	struct {
 		const char *name, *value;

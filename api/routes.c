@@ -156,7 +156,7 @@ static void decode(char *s)
 }
 
 struct seen {
-	bool lag, replication_state, mode;
+	bool lag, replication_state, mode, failover;
 };
 
 static bool add_tag(struct health_query *q, const char *name, const char *value)
@@ -184,6 +184,9 @@ static bool add(struct health_query *q, struct seen *seen, const char *key, cons
 	} else if (strcmp(key, "mode") == 0 && !seen->mode) {
 		seen->mode = true;
 		q->mode_write = strcmp(value, "write") == 0;
+	} else if (strcmp(key, "failover") == 0 && !seen->failover) {
+		seen->failover = true;
+		q->failover = strcmp(value, "true") == 0;
 	} else if (str_starts(key, "tag_")) {
 		return add_tag(q, key + 4, value);
 	}

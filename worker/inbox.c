@@ -343,6 +343,7 @@ static void open_publish(struct worker *w)
 		.verdict = &w->explain.verdict.summary,
 		.subscriptions = &w->explain.subscriptions.published,
 		.forecast = &w->forecaster.for_key,
+		.settling = &w->forecaster.settling,
 		.vip_offer = &w->vip.lease.offer,
 		.has_commit_module = &w->explain.vitals.has_commit_module,
 		.would_start = &w->explain.start_check.passed,

@@ -172,18 +172,21 @@ static void decode_position_timeline(struct cluster *c, const json_t *status)
 		c->last_lsn_standby[0] = '\0';
 }
 
-/* "LSN:running:NAME" or "LSN:stopped:NAME". The LSN has the same purpose as in optime_timeline. */
+/* "LSN:STATE:NAME". The LSN has the same purpose as in optime_timeline. */
 static void decode_position_leader(struct cluster *c, const json_t *status)
 {
 	const char *text = json_path_or_empty(status, "optime_leader");
 	char begin[40];
-	for (int stopped = 0; stopped <= 1; stopped++) {
+	static const char *const states[] = { "running", "stopped", "demoted" };
+	for (unsigned i = 0; i < ARRAY_LEN(states); i++) {
 		if (str_format(begin, sizeof(begin), "%llu:%s:", (unsigned long long)c->last_lsn,
-			    stopped ? "stopped" : "running") &&
+			    states[i]) &&
 			str_starts(text, begin)) {
 			str_copy_or_empty(
 				c->last_leader, sizeof(c->last_leader), text + strlen(begin));
-			c->last_leader_stopped = stopped && c->last_leader[0] != '\0';
+			bool named = c->last_leader[0] != '\0';
+			c->last_leader_stopped = named && str_eq(states[i], "stopped");
+			c->last_leader_demoted = named && str_eq(states[i], "demoted");
 		}
 	}
 }

@@ -158,6 +158,7 @@ struct cluster {
 	/* The last member that ran a primary, or was about to promote; "" = not told. */
 	char last_leader[LIMIT_NAME];
 	bool last_leader_stopped; /* last_lsn is the shutdown checkpoint of its planned stop */
+	bool last_leader_demoted; /* it is that of a switchover, so the leader's agent still runs */
 	int64_t status_timeline;  /* highest number that a leader has taken (X80); 0 = not told */
 	int64_t failsafe_ttl_ms;  /* the leader's ttl while failsafe mode is on (X13); 0 = not told
 				   */

@@ -144,6 +144,8 @@ struct ha_task_args {
 			bool kill; /* SIGKILL in place of the mode's shutdown (X90) */
 			/* Release the leader key even if no standby has the shutdown checkpoint. */
 			bool release_regardless;
+			/* Give all standbys a moment to get the shutdown checkpoint (X330). */
+			bool awaits_all;
 		} demote;
 		unsigned op_step; /* TASK_PG_UPGRADE, TASK_RESTORE: enum pgu_step or restore_step */
 	};

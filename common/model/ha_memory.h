@@ -82,6 +82,7 @@ struct ha_race_memory {
 	 * (X204). */
 	int64_t unfit_ms;
 	int64_t leaving_ms;   /* the same, because it is leaving the cluster (X231) */
+	int64_t pod_ms;	      /* the same, because another pod has a higher number (X330) */
 	int64_t sync_version; /* version of /sync when the leader key was requested, or -1 */
 	/* During a manual switchover or failover: the version of /failover, and since when this
 	 * member has waited for another member to take the leader key (X57). */
@@ -320,6 +321,10 @@ struct ha_failsafe_memory {
 	int64_t led_ms;	     /* since when led_by has led; 0 = no such leader */
 	int64_t led_version; /* last seen version of led_by's member key */
 	int led_writes;	     /* changes of that member key since led_ms */
+	/* Whether this worker has seen /status without a shutdown checkpoint, and whose shutdown
+	 * checkpoint it has seen there since; "" = none (X13). */
+	bool saw_primary_run;
+	char shut_down[LIMIT_NAME];
 };
 
 /* pg_rewind, and the divergence check that decides whether it is needed. */

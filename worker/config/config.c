@@ -176,6 +176,7 @@ static void apply(struct config *cf)
 	cf->g->set.pause |= cf->adoption.pending;
 	unsigned voters = raft_node_count(cf->local.tree);
 	cf->g->set.dcs_needs_each_voter = voters > 0 && voters < 3;
+	cf->g->set.in_kubernetes = json_object_get(cf->local.tree, "kubernetes") != NULL;
 	if (cf->store->c != NULL)
 		(void)settings_take_tuning(&cf->g->set, &cf->store->c->tuning);
 	suspend_deletions(cf);

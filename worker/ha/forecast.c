@@ -37,6 +37,8 @@ static void lose_leader(
 	w->cluster.failover_scheduled = false;
 	w->cluster.leader[0] = w->cluster.leader_session[0] = '\0';
 	w->cluster.failover_leader[0] = w->cluster.failover_candidate[0] = '\0';
+	/* X13 ends when this leader records its shutdown, or about when its key expires. */
+	w->cluster.last_leader_demoted |= !cluster_unlocked(c) && str_eq(c->last_leader, c->leader);
 	w->view = *view;
 	w->view.c = &w->cluster;
 	w->view.set = &w->set;

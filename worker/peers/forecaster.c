@@ -56,6 +56,26 @@ static bool lag_is_unconfirmed(struct forecaster *fc)
 	return fc->lag != LAG_CHECKED;
 }
 
+static void on_settling_timer(struct loop *l, void *arg)
+{
+	(void)l;
+	turn_want(arg, "standby has started");
+}
+
+static void settle(struct forecaster *fc, const struct ha_view *view)
+{
+	struct worker_base *g = fc->peers->g;
+	bool was_settled = fc->settling.settled;
+	ha_settle(view, g->mem, &fc->result, &fc->settling);
+	if (fc->settling.look_ms != 0)
+		loop_timer_set(
+			&g->loop, &fc->settling_timer, fc->settling.look_ms, on_settling_timer, g);
+	else
+		loop_timer_stop(&g->loop, &fc->settling_timer);
+	if (fc->settling.settled != was_settled)
+		stale_page(g);
+}
+
 static void run(struct forecaster *fc, bool requested)
 {
 	struct worker_base *g = fc->peers->g;
@@ -67,6 +87,7 @@ static void run(struct forecaster *fc, bool requested)
 	fc->result = fc->for_key;
 	fc->build_view(fc->arg, &view);
 	ha_forecast(&view, g->mem, &fc->poll, &fc->work, &fc->result);
+	settle(fc, &view);
 	if (!fc->round.running && ha_forecast_poll_is_due(&view, &fc->poll, &fc->work, requested)) {
 		fc->poll.members_hash = ha_forecast_members_hash(view.c, view.name);
 		fc->round.done = on_polled;

@@ -3,6 +3,7 @@
  * more often than without it. Others read the results, and change nothing here. Worker process. */
 #pragma once
 #include "common/model/ha_forecast.h"
+#include "common/model/ha_settling.h"
 #include "worker/peers/peers.h"
 
 struct forecaster {
@@ -13,10 +14,11 @@ struct forecaster {
 	void *arg;
 	struct forecast result;
 	struct forecast for_key; /* the same, except for a lag that has only just begun */
+	struct settling settling;
 	/* private */
 	bool due;
 	enum { LAG_UNCHECKED, LAG_WAITS, LAG_ASKED, LAG_CHECKED } lag; /* since the last HA cycle */
-	struct loop_timer lag_timer;
+	struct loop_timer lag_timer, settling_timer;
 	uint64_t snapshot_serial, members_hash;
 	struct peer_round round;
 	struct forecast_poll poll, so_far;

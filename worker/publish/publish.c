@@ -366,6 +366,8 @@ void publish_scalars(struct publish *pb)
 	set(pb, WRK_PRIMARY_START_TIMEOUT_MS, pb->g->set.primary_start_timeout_ms);
 	set(pb, WRK_LAST_LSN, (int64_t)pb->store->c->last_lsn);
 	set(pb, WRK_LOGS_LOST, (int64_t)log_lost());
+	set(pb, WRK_STREAM_DUE_MS, pb->settling->stream_due_ms);
+	set(pb, WRK_SETTLED, pb->settling->settled && pb->settling->generation == e->generation);
 	keeper_show(pb->store);
 }
 

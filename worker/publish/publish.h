@@ -1,6 +1,7 @@
 /* The room of what others see of this member: the shared page for api, the member key. It reads the
  * other rooms, and changes nothing in them. Worker process. */
 #pragma once
+#include "common/model/ha_settling.h"
 #include "worker/explain/conditions.h"
 #include "worker/fast_failover/fast_failover.h"
 #include "worker/peers/etcd_nodes.h"
@@ -19,6 +20,7 @@ struct publish {
 	const struct fast_failover *fast_failover;
 	const enum vip_offer *vip_offer;
 	const struct forecast *forecast;
+	const struct settling *settling;
 	const struct ha_view *view; /* of the last decision */
 
 	uint64_t page_serial;	     /* of the snapshot that the page has */

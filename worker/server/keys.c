@@ -39,10 +39,13 @@ static json_t *stored(const struct server *srv, const char *part)
 static void put_last_leader(const struct server *srv, json_t *status, uint64_t release_lsn)
 {
 	bool wrote = release_lsn != 0 || !srv->probe.facts.in_recovery;
+	bool exits = srv->g->mem->demote.mode == DEMOTE_SHUTDOWN;
 	if (!srv->g->set.standby_cluster)
 		timeline_put_leader(status,
 			wrote ? srv->g->welcome.name : srv->store->c->last_leader,
-			release_lsn != 0 && srv->g->mem->demote.mode == DEMOTE_SHUTDOWN);
+			release_lsn == 0 ? "running"
+			: exits		 ? "stopped"
+					 : "demoted");
 }
 
 char *keys_new_status(struct server *srv, uint64_t release_lsn, const struct pg_control *control)

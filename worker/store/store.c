@@ -177,6 +177,20 @@ static void on_new_status(struct store *st)
 			on_status_timer, st);
 }
 
+/* Whether a member has begun to stream, or has changed its tag nosync. The leader then changes
+ * /sync at once, because a rollout waits for that at each start and stop of a standby. */
+static bool standbys_changed(const struct cluster *old, const struct cluster *new)
+{
+	for (unsigned i = 0; i < new->member_count; i++) {
+		const struct member *m = &new->members[i], *was = cluster_member_peek(old, m->name);
+		if (was != NULL && (was->tags.nosync != m->tags.nosync ||
+					   (str_eq(m->replication_state, "streaming") &&
+						   !str_eq(was->replication_state, "streaming"))))
+			return true;
+	}
+	return false;
+}
+
 static void on_watch(const struct dcs_watch_event *ev, void *arg)
 {
 	struct store *st = arg;
@@ -193,6 +207,9 @@ static void on_watch(const struct dcs_watch_event *ev, void *arg)
 	bool was_unlocked = !st->fresh || cluster_unlocked(st->c);
 	bool first = !st->fresh;
 	bool others = !first && cluster_members_differ(st->c, ev->cluster);
+	others |= !first && str_eq(st->c->leader, st->g->welcome.name) &&
+		  settings_sync_mode(&st->g->set) != SYNC_OFF &&
+		  standbys_changed(st->c, ev->cluster);
 	/* A watch that catches up must not take the view back behind a later read. It reports each
 	 * change once, so the first snapshot after that also starts an HA cycle. */
 	bool has_lagged = st->watch_lags;

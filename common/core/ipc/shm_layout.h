@@ -80,6 +80,8 @@ enum shm_worker_scalar {
 	WRK_RENEWALS_MS,	      /* how long all renewals took together */
 	WRK_RENEWALS,		      /* how many were of the first class; the others follow */
 	WRK_BOOTSTRAPPING = 38,	      /* the new cluster may still be discarded */
+	WRK_SETTLED,	   /* it has got over its start: see common/model/ha_settling.h */
+	WRK_STREAM_DUE_MS, /* until then a settled standby that does not stream is ready */
 	WRK_SCALAR_COUNT,
 };
 

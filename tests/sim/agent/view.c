@@ -250,6 +250,7 @@ void view_build(struct sim *s, int node, struct ha_view *v, const struct ha_resu
 	scratch.set = *set;
 	scratch.set.tags = n->tags;
 	scratch.set.stopped_member = stop_names(s, node);
+	scratch.set.in_kubernetes = traits_has(s, TRAIT_READERS);
 	v->set = &scratch.set;
 	v->c = worker_cluster(n);
 	v->c_fresh = w->snap != NULL;

@@ -61,7 +61,7 @@ void dcs_lose_all(struct sim *s, bool sessions)
 	c->last_lsn = 0;
 	c->last_lsn_timeline = 0;
 	c->last_lsn_standby[0] = c->last_leader[0] = '\0';
-	c->last_leader_stopped = false;
+	c->last_leader_stopped = c->last_leader_demoted = false;
 	c->sync_key_exists = c->failover_present = c->failover_key_exists = false;
 	c->failover_scheduled = c->failover_schedule_bad = false;
 	c->sync_voter_count = c->failsafe_count = c->history_count = 0;

@@ -49,8 +49,9 @@ void halt_put_last_leader(const struct sim *s, struct sim_op *op, bool shut_down
 		wrote ? sim_name(op->node) : worker_cluster(n)->last_leader);
 	/* A server that is stopped before the end of its promotion writes no shutdown checkpoint.
 	 * The real pg_control then says "shut down in recovery", but that of the model does not. */
-	op->last_leader_stopped =
-		shut_down && !n->pg.standby_signal && n->w.memory.demote.mode == DEMOTE_SHUTDOWN;
+	bool checkpoint = shut_down && !n->pg.standby_signal;
+	op->last_leader_stopped = checkpoint && n->w.memory.demote.mode == DEMOTE_SHUTDOWN;
+	op->last_leader_demoted = checkpoint && !op->last_leader_stopped;
 }
 
 /* The model of worker/server/stop_record.c. The record is never removed here, so every later start

@@ -381,6 +381,7 @@ static enum dcs_outcome on_plain(struct sim *s, struct sim_op *op)
 		memcpy(c->last_lsn_standby, op->lsn_standby, LIMIT_NAME);
 		memcpy(c->last_leader, op->last_leader, LIMIT_NAME);
 		c->last_leader_stopped = op->last_leader_stopped;
+		c->last_leader_demoted = op->last_leader_demoted;
 		c->status_timeline = op->taken;
 		c->failsafe_ttl_ms = op->failsafe_ttl_ms;
 		s->dcs.status_version = c->revision + 1;

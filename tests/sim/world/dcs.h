@@ -54,7 +54,7 @@ struct sim_op {
 	char lsn_standby[LIMIT_NAME]; /* ... which standby leader reports it, "" = none */
 	int64_t lsn_tli;	      /* ... on which timeline it lies, 0 = not told */
 	char last_leader[LIMIT_NAME]; /* ... who has led last (X290) */
-	bool last_leader_stopped;
+	bool last_leader_stopped, last_leader_demoted;
 	int64_t taken;		 /* ... number of a timeline (X80) */
 	int64_t failsafe_ttl_ms; /* ... the leader's ttl in failsafe mode (X13) */
 	int quorum;

@@ -248,6 +248,29 @@ static void test_readiness(void **state)
 	assert_int_equal(health_readiness(&f, &q), 200);
 }
 
+static void test_readiness_for_a_failover(void **state)
+{
+	struct health_facts f = { REPLICA, STREAMING, .now_ms = 1000, .stream_due_ms = 2000 };
+	struct health_query plain = { 0 }, q = { .failover = true };
+	(void)state;
+	f.last_lsn = f.replayed_lsn = f.latest_end_lsn = 100;
+	assert_int_equal(health_readiness(&f, &plain), 200);
+	assert_int_equal(health_readiness(&f, &q), 503);
+	f.settled = true;
+	assert_int_equal(health_readiness(&f, &q), 200);
+	f.replication_state[0] = '\0';
+	assert_int_equal(health_readiness(&f, &plain), 503);
+	assert_int_equal(health_readiness(&f, &q), 200);
+	f.diverged = true;
+	assert_int_equal(health_readiness(&f, &q), 503);
+	f.diverged = false;
+	f.now_ms = f.stream_due_ms;
+	assert_int_equal(health_readiness(&f, &q), 503);
+	f.settled = false;
+	f.lease_valid = true;
+	assert_int_equal(health_readiness(&f, &q), 200);
+}
+
 static void test_words(void **state)
 {
 	struct health_facts f = { .mem_role = PG_ROLE_DEMOTED, .mem_state = PG_STATE_RUNNING };
@@ -267,6 +290,7 @@ int main(void)
 	const struct CMUnitTest tests[] = { cmocka_unit_test(test_table),
 		cmocka_unit_test(test_paths), cmocka_unit_test(test_lag),
 		cmocka_unit_test(test_filters), cmocka_unit_test(test_liveness),
-		cmocka_unit_test(test_readiness), cmocka_unit_test(test_words) };
+		cmocka_unit_test(test_readiness), cmocka_unit_test(test_readiness_for_a_failover),
+		cmocka_unit_test(test_words) };
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -161,16 +161,18 @@ static void test_position_leader(void **state)
 	(void)state;
 	static const struct {
 		const char *value, *leader;
-		bool stopped;
-	} rows[] = { { "{\"optime\":7,\"optime_leader\":\"7:running:a:b\"}", "a:b", false },
-		{ "{\"optime\":\"7\",\"optime_leader\":\"7:stopped:a\"}", "a", true },
-		{ "{\"optime\":77,\"optime_leader\":\"7:stopped:a\"}", "", false },
-		{ "{\"optime\":7,\"optime_leader\":\"7:stopped:\"}", "", false },
-		{ "{\"optime\":7,\"optime_leader\":7}", "", false } };
+		bool stopped, demoted;
+	} rows[] = { { "{\"optime\":7,\"optime_leader\":\"7:running:a:b\"}", "a:b", false, false },
+		{ "{\"optime\":7,\"optime_leader\":\"7:demoted:a\"}", "a", false, true },
+		{ "{\"optime\":\"7\",\"optime_leader\":\"7:stopped:a\"}", "a", true, false },
+		{ "{\"optime\":77,\"optime_leader\":\"7:stopped:a\"}", "", false, false },
+		{ "{\"optime\":7,\"optime_leader\":\"7:stopped:\"}", "", false, false },
+		{ "{\"optime\":7,\"optime_leader\":7}", "", false, false } };
 	for (unsigned i = 0; i < ARRAY_LEN(rows); i++) {
 		struct cluster *c = one("status", rows[i].value);
 		assert_string_equal(c->last_leader, rows[i].leader);
 		assert_int_equal(c->last_leader_stopped, rows[i].stopped);
+		assert_int_equal(c->last_leader_demoted, rows[i].demoted);
 		cluster_free(c);
 	}
 }

@@ -318,6 +318,34 @@ static void test_waits_for_the_ttl_of_the_primary(void **state)
 	free(f);
 }
 
+/* X13. Each letter is /status in one HA cycle of a new worker: b runs, has stopped or was demoted,
+ * c runs, or no leader is named. The leader key is free in the last cycle. */
+static void test_a_shutdown_since_the_start_ends_the_wait(void **state)
+{
+	(void)state;
+	static const struct {
+		const char *seen;
+		bool leads;
+	} rows[] = { { "rs", true }, { "rd", true }, { "rsc", true }, { "srs", true },
+		{ "rr", false }, { "ss", false }, { "dd", false }, { "-s", false },
+		{ "rdr", false }, { "r-", false } };
+	for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
+		struct fx *f = with_map("a", "b", true);
+		fx_as_replica(f);
+		f->m.started_ms = f->v.now_ms;
+		for (const char *at = rows[i].seen; *at != '\0'; at++) {
+			FX_SET(f->c.last_leader, *at == '-' ? "" : *at == 'c' ? "c" : "b");
+			f->c.last_leader_stopped = *at == 's';
+			f->c.last_leader_demoted = *at == 'd';
+			fx_leader(f, at[1] != '\0' ? "b" : "");
+			fx_run(f);
+		}
+		if ((fx_find(f, HA_ACQUIRE) != NULL) != rows[i].leads)
+			fail_msg("%s: %s", rows[i].seen, f->plan.reason);
+		free(f);
+	}
+}
+
 static void test_holds_for_the_published_ttl(void **state)
 {
 	(void)state;
@@ -394,6 +422,7 @@ int main(void)
 		cmocka_unit_test(test_asked_once_more),
 		cmocka_unit_test(test_each_outage_has_its_retry),
 		cmocka_unit_test(test_waits_for_the_ttl_of_the_primary),
+		cmocka_unit_test(test_a_shutdown_since_the_start_ends_the_wait),
 		cmocka_unit_test(test_holds_for_the_published_ttl),
 		cmocka_unit_test(test_standby_leader_keeps_members_of_sync),
 	};

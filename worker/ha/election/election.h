@@ -6,7 +6,8 @@
  *    race_peers_allow() in eligibility/peers.c compares them.
  * 4. Wait for the last leader if this member may lack its WAL (X81, X290, X291), or after
  *    pgregentctl start (X202). Wait briefly for another standby if this member fails its service
- *    checks (X204), and longer if it is leaving the cluster (X231).
+ *    checks (X204), or for a pod with a higher number (X330). Wait longer if this member is
+ *    leaving the cluster (X231).
  * 5. Request the leader key (C2). The DCS grants it to one member, which leader.c then promotes.
  *
  * A member that fails a step, or cannot tell whether it may lead, follows the winner. During a
@@ -34,6 +35,9 @@ bool stopped_leader_awaited(struct step *s);
 bool last_leader_awaited(struct step *s);
 void last_leader_replaced(struct step *s);
 void last_leader_remember(struct step *s);
+
+/* pod_order.c */
+bool higher_pod_awaited(struct step *s);
 
 /* returning.c */
 void returning_remember(struct step *s);

@@ -296,6 +296,8 @@ bool race_answer(struct step *s, bool yes)
 		return true;
 	if (fit_standby_awaited(s))
 		return true;
+	if (higher_pod_awaited(s))
+		return true;
 	if (site_awaited(s))
 		return true;
 	s->m->leader.race_decided = true;
@@ -308,7 +310,7 @@ void race_remember(struct step *s)
 {
 	if (!s->unlocked)
 		s->m->race.backoff_ms = s->m->race.wait_ms = s->m->race.unfit_ms =
-			s->m->race.leaving_ms = s->m->race.left_to_ms = 0;
+			s->m->race.leaving_ms = s->m->race.left_to_ms = s->m->race.pod_ms = 0;
 }
 
 bool rule_no_leader(struct step *s)

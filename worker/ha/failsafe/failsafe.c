@@ -76,8 +76,30 @@ static void look_at_leader(struct step *s)
 		m->failsafe.void_version = s->c->failsafe_version;
 }
 
+/* A primary that has shut down relies on no acknowledgement from before. The shutdown checkpoint
+ * counts only if this worker has seen /status without it, because an older one may precede the
+ * acknowledgement. A released leader key would prove less: it may have been a stray one, held
+ * beside a primary in failsafe mode (X13, X17, S1). */
+static void look_at_shutdown(struct step *s)
+{
+	struct ha_failsafe_memory *m = &s->m->failsafe;
+	const struct cluster *c = s->c;
+	if (!s->v->c_fresh || c->last_leader[0] == '\0')
+		return;
+	if (c->last_leader_stopped || c->last_leader_demoted) {
+		if (m->saw_primary_run)
+			memcpy(m->shut_down, c->last_leader, LIMIT_NAME);
+		return;
+	}
+	m->saw_primary_run = true;
+	/* A leader that has kept its key after the shutdown may still count the old round. */
+	if (str_eq(m->shut_down, c->last_leader) && !str_eq(m->shut_down, s->v->name))
+		m->shut_down[0] = '\0';
+}
+
 void failsafe_remember(struct step *s)
 {
+	look_at_shutdown(s);
 	look_at_leader(s);
 	s->failsafe_void = s->m->failsafe.void_version;
 }
@@ -111,16 +133,32 @@ static int64_t longest_promise_ms(const struct step *s)
 							 : s->m->ttl_most_ms;
 }
 
+/* Returns until when a primary may rely on an acknowledgement of the previous worker; 0 = none
+ * does.
+ */
+static int64_t forgotten_until_ms(const struct step *s)
+{
+	int64_t until_ms = s->m->started_ms + longest_promise_ms(s);
+	if (!map_counts(s) || s->v->now_ms >= until_ms || s->m->failsafe.shut_down[0] != '\0')
+		return 0;
+	return in_map(s, s->v->name) && s->c->failsafe_count > 1 ? until_ms : 0; /* D9 */
+}
+
+bool failsafe_delays_handover(const struct step *s)
+{
+	bool records_shutdown = s->m->failsafe.saw_primary_run && !s->unlocked &&
+				str_eq(s->c->last_leader, s->leader);
+	return forgotten_until_ms(s) != 0 && !records_shutdown;
+}
+
 /* Whether this member must not lead because its worker started less than one ttl ago. The previous
  * worker may have acknowledged a primary's failsafe request, which forbids leading for one ttl.
  * Acknowledgements are not saved, so this worker cannot know (X13, S1). */
 bool failsafe_promise_forgotten(struct step *s)
 {
-	int64_t until_ms = s->m->started_ms + longest_promise_ms(s);
-	if (!map_counts(s) || s->v->now_ms >= until_ms)
+	int64_t until_ms = forgotten_until_ms(s);
+	if (until_ms == 0)
 		return false;
-	if (!in_map(s, s->v->name) || s->c->failsafe_count == 1)
-		return false; /* D9 */
 	/* Only another primary can have got an acknowledgement. If this member led until its stop,
 	 * and none was promoted since, there is none. */
 	if (s->m->timeline.returning == RETURNING_FROM_STOP &&

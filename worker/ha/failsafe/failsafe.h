@@ -17,6 +17,9 @@ void failsafe_remember(struct step *s);
 bool failsafe_excludes(const struct step *s, const char *name);
 bool failsafe_names_only_me(const struct step *s);
 bool failsafe_promise_forgotten(struct step *s);
+/* Whether X13 would outlast a planned stop of the leader. Patroni, a standby leader and releases
+ * before 0.5.0 do not record their shutdown in /status. */
+bool failsafe_delays_handover(const struct step *s);
 bool failsafe_forbids_promotion(struct step *s);
 bool failsafe_round_accepted(struct step *s);
 bool failsafe_repeat_round(struct step *s);

@@ -13,6 +13,22 @@ bool ha_effective_nosync(const struct ha_view *view, const struct ha_memory *mem
 	return view->set->tags.nosync || memory->request.nosync_until_ms != 0;
 }
 
+/* Whether the leader has stopped, and every other member of /sync is stopping too. No member will
+ * then change /sync, or need this one's quorum vote. */
+static bool all_are_stopping(const struct step *s)
+{
+	if (!s->v->request.shutdown || !s->unlocked || !s->c->last_leader_stopped)
+		return false;
+	for (unsigned i = 0; i < s->c->member_count; i++) {
+		const struct member *m = &s->c->members[i];
+		if (!str_eq(m->name, s->v->name) && !str_eq(m->name, s->c->last_leader) &&
+			str_eq(m->state, "running") && cluster_sync_is_voter(s->c, m->name) &&
+			!m->tags.nosync)
+			return false;
+	}
+	return true;
+}
+
 /* Delays the stop of a synchronous standby, so that commits do not block. The member publishes the
  * tag nosync, and waits up to twice loop_wait for the leader to remove it from /sync (N1). */
 bool wait_not_sync(struct step *s)
@@ -22,7 +38,7 @@ bool wait_not_sync(struct step *s)
 		return false;
 	if (s->m->request.nosync_until_ms == 0)
 		s->m->request.nosync_until_ms = s->v->now_ms + 2 * s->set->loop_wait_ms;
-	if (!cluster_sync_is_voter(s->c, s->v->name) ||
+	if (!cluster_sync_is_voter(s->c, s->v->name) || all_are_stopping(s) ||
 		s->v->now_ms >= s->m->request.nosync_until_ms)
 		return false;
 	plan_wake(s, s->v->now_ms + 2000 < s->m->request.nosync_until_ms
@@ -80,6 +96,7 @@ bool rule_shutdown(struct step *s)
 		a->task.demote.release_regardless = true;
 		if (s->has_lock)
 			successors_name(s, a);
+		a->task.demote.awaits_all = s->set->in_kubernetes && a->name_count > 1;
 		return plan_done(s, RULE_1_15, "shutting down, stopping PostgreSQL");
 	}
 	if (s->v->proc == PG_PROC_FENCING)

@@ -11,6 +11,7 @@
 #define ASK_AGAIN_MS  100
 /* Time for WAL to reach a cascading standby after the postmaster has exited. */
 #define IN_FLIGHT_MS	200
+#define ALL_HAVE_IT_MS	200 /* time for the slower standbys to get the shutdown checkpoint */
 #define STOP_MIN_MS	2000
 #define PATIENCE_MIN_MS 5000 /* long enough for a normal shutdown on a busy machine */
 
@@ -19,6 +20,7 @@ struct demotion demotion_of(const struct ha_task_args *args, unsigned candidates
 	return (struct demotion){ .mode = args->demote.mode,
 		.release_regardless = args->demote.release_regardless,
 		.kill = args->demote.kill,
+		.awaits_all = args->demote.awaits_all,
 		.interrupts = args->force,
 		.candidates = candidates };
 }
@@ -108,6 +110,11 @@ enum demotion_next demotion_next(struct demotion *d, bool exited, bool cancelled
 	bool lossless = !d->release_regardless || d->mode == DEMOTE_CLUSTER;
 	if (exited && d->exited_ms == 0)
 		d->exited_ms = now_ms;
+	/* The order of the pods counts only among standbys with equal WAL. The postmaster exits
+	 * when all of them have the checkpoint, unless it is still archiving (X330). */
+	if (d->confirmed && d->awaits_all && !exited && !cancelled &&
+		now_ms < d->shut_down_ms + ALL_HAVE_IT_MS)
+		return DEMOTION_ASK;
 	if (d->confirmed || d->candidates == 0)
 		return DEMOTION_RELEASE;
 	bool hopeless = d->checkpoint_lsn == 0 || cancelled || d->refuted ||

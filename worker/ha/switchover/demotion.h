@@ -9,7 +9,7 @@
 
 struct demotion {
 	enum ha_demote_mode mode;
-	bool release_regardless, kill;
+	bool release_regardless, kill, awaits_all;
 	bool interrupts;	 /* the demotion cancels any running task */
 	unsigned candidates;	 /* number of members that may take over */
 	uint64_t checkpoint_lsn; /* where the shutdown checkpoint begins; 0 = not known */

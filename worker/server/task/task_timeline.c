@@ -54,13 +54,12 @@ void timeline_put_standby_position(const struct server *srv, json_t *status)
 				srv->g->welcome.name));
 }
 
-void timeline_put_leader(json_t *status, const char *name, bool stopped)
+void timeline_put_leader(json_t *status, const char *name, const char *state)
 {
 	uint64_t lsn = decode_lsn(json_object_get(status, "optime"));
 	if (name[0] != '\0')
 		json_object_set_new(status, "optime_leader",
-			json_sprintf(
-				"%" PRIu64 ":%s:%s", lsn, stopped ? "stopped" : "running", name));
+			json_sprintf("%" PRIu64 ":%s:%s", lsn, state, name));
 }
 
 static void on_claimed(const struct dcs_event *e, void *arg)
@@ -117,7 +116,7 @@ static char *status_with_claim(const struct server *srv, int64_t tli)
 	}
 	put_at_least(srv, o, tli);
 	/* The DCS may be gone before this member writes /status as a primary. */
-	timeline_put_leader(o, srv->g->welcome.name, false);
+	timeline_put_leader(o, srv->g->welcome.name, "running");
 	if (c->last_lsn_timeline == 0 && cluster_known_timeline(c) <= 1)
 		timeline_put_position(o, 1, c->last_lsn);
 	return json_compact(o);

@@ -10,8 +10,9 @@ void timeline_put(const struct server *srv, json_t *status);
  * tli is 0 (unknown). Call after timeline_put(). */
 void timeline_put_position(json_t *status, int64_t tli, uint64_t lsn);
 /* Sets "optime_leader", which names the last leader for the "optime" in status, unless the name is
- * empty. `stopped`: that LSN is the shutdown checkpoint of a planned stop (X290). */
-void timeline_put_leader(json_t *status, const char *name, bool stopped);
+ * empty. `state` is "running", or says that the LSN is a shutdown checkpoint: "stopped" if the
+ * agent exits (X290), otherwise "demoted" (X13). */
+void timeline_put_leader(json_t *status, const char *name, const char *state);
 /* Sets "optime_timeline" for a standby leader. The value includes the member's name, which
  * cluster_position_superseded() needs. */
 void timeline_put_standby_position(const struct server *srv, json_t *status);
