@@ -12,6 +12,9 @@ x-environment: &environment
   ETCD3_HOSTS: etcd1:2379,etcd2:2379,etcd3:2379
   PGPASSWORD_SUPERUSER: ${PGPASSWORD_SUPERUSER:-demo-super}
   PGPASSWORD_STANDBY: ${PGPASSWORD_STANDBY:-demo-standby}
+  # A new cluster loses no acknowledged commit with one member, and keeps writing while etcd is unreachable.
+  # Change an existing cluster with pgregentctl edit-config.
+  SPILO_CONFIGURATION: '{bootstrap: {dcs: {synchronous_mode: quorum, failsafe_mode: true}}}'
   PATRONI_POOLER_LISTEN: 0.0.0.0:6432
   PATRONI_POOLER_READ_LISTEN: 0.0.0.0:6433
   PATRONI_POOLER_PASSWORD: ${PGPASSWORD_POOLER:-demo-pooler}

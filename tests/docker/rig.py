@@ -114,7 +114,8 @@ class Cluster:
 
     def wait_settled(self, count=3, seconds=400, node="node1", first="Leader"):
         def settled():
-            want = [(first, "running" if first == "Leader" else "streaming")] + [("Replica", "streaming")] * (count - 1)
+            state, standby = ("running", "Quorum Standby") if first == "Leader" else ("streaming", "Replica")
+            want = [(first, state)] + [(standby, "streaming")] * (count - 1)
             return sorted(self.members(node).values()) == sorted(want)
         wait_for(f"{count} members: {self.members(node)}", seconds, settled, every=0.5)
 
@@ -129,8 +130,9 @@ class Writer:
     """Inserts numbers at one member, one after the other, and knows when each was acknowledged. A replica refuses them until it leads."""
     made = 0
 
-    def __init__(self, host):
+    def __init__(self, host, options=""):
         Writer.made += 1
+        self.options = options
         self.host, self.next, self.acks, self.stopped = host, Writer.made * 10**9, [], False
         self.refused = False  # it has reached a replica
         self.lost = False  # a session of its own has ended
@@ -142,7 +144,7 @@ class Writer:
         while not self.stopped:
             try:
                 if db is None:
-                    db = connect(self.host)
+                    db = connect(self.host, options=self.options)
                     db.autocommit = True
                     cursor = db.cursor()
                 self.next += 1

@@ -1,4 +1,5 @@
 """The compose cluster, and what a member's end, pause or lost network does to it."""
+import datetime
 import json
 import os
 import shlex
@@ -12,6 +13,8 @@ import rig
 from basics.pace import Pace
 
 TTL = 30
+# Quorum commit would hold back the commits of a former leader, and so hide a late fence.
+NO_STANDBY = "-c synchronous_commit=local"
 
 
 @pytest.fixture
@@ -164,7 +167,7 @@ def test_pause_ends_the_lease(cluster, leader):
 
     That holds only if the supervisor runs before the backends, so it needs real-time scheduling."""
     assert "no real-time scheduling" not in rig.docker("logs", leader[1])
-    old = [rig.Writer(leader[2]) for _ in range(8)]
+    old = [rig.Writer(leader[2], NO_STANDBY) for _ in range(8)]
     rig.wait_for("writes", 20, lambda: all(len(w.acks) > 20 for w in old))
     pause(old, [rig.Writer(h) for h in others(leader)], leader[1])
     cluster.wait_settled(node=follower(cluster, leader))
@@ -178,7 +181,7 @@ def test_cut_off_network_ends_the_lease(cluster, leader):
     new = [rig.Writer(h) for h in others(leader)]
     rig.docker("network", "disconnect", network, leader[1])
     try:
-        local = rig.docker("exec", leader[1], "bash", "-c", script, timeout=2 * TTL).splitlines()
+        local = rig.docker("exec", "-e", "PGOPTIONS=" + NO_STANDBY, leader[1], "bash", "-c", script, timeout=2 * TTL).splitlines()
         first = rig.first_ack(new, 2 * TTL)
     finally:
         rig.docker("network", "connect", "--alias", leader[0], network, leader[1])
@@ -195,3 +198,38 @@ def test_switchover_under_load_through_the_pooler(cluster, leader):
     with open(os.path.join(rig.REPO, "conf/demo/switchover.sh")) as f:
         out = rig.docker("exec", "-i", cluster.container("node1"), "bash", input=f.read())
     assert "Successfully switched over" in out and " transactions, 0 errors" in out
+
+
+def test_writes_go_on_without_etcd(cluster, leader):
+    stores = [cluster.container(f"etcd{i}") for i in (1, 2, 3)]
+    writer = rig.Writer(leader[2])
+    rig.wait_for("writes", 20, lambda: writer.acks)
+    rig.docker("pause", *stores)
+    try:
+        ends = time.monotonic() + TTL + 5
+        rig.wait_for("writes after the end of the lease", 2 * TTL, lambda: writer.acks[-1][0] > ends or writer.lost)
+    finally:
+        rig.docker("unpause", *stores)
+        writer.stop()
+    assert not writer.lost
+
+
+def test_down_and_up_lose_nothing_and_cost_no_ttl(cluster, leader):
+    old, new = writers(leader)
+    cluster.compose("down")
+    for w in (old, *new):
+        w.stop()
+    cluster.containers.clear()
+    cluster.compose("up", "-d", "--no-build")
+    nodes = [cluster.container(f"node{i}") for i in (1, 2, 3)]
+    again = [rig.Writer(rig.address(n)) for n in nodes]
+    first = rig.first_ack(again, 4 * TTL) + time.time() - time.monotonic()
+    for w in again:
+        w.stop()
+    # A wait for a ttl would begin with the start of the member that leads now.
+    host, node = next((w.host, n) for w, n in zip(again, nodes) if w.acks)
+    started = datetime.datetime.fromisoformat(rig.docker("inspect", "-f", "{{.State.StartedAt}}", node)[:19] + "+00:00").timestamp()
+    print(f"{len(old.acks)} writes before the stop, and the next one {first - started:.1f} s after the start")
+    written(host, (old, *new, *again))
+    assert first - started < TTL
+    cluster.wait_settled()
