@@ -30,7 +30,7 @@ race: quorum votes are not counted | worker/ha/eligibility/peers.c | if (!s->quo
 race: one vote less is enough | worker/ha/eligibility/peers.c | votes >= s->c->sync_quorum | votes + 1 >= s->c->sync_quorum
 race: a lowered ttl shortens the wait after a start (X13) | worker/ha/failsafe/failsafe.c | s->m->started_ms + longest_promise_ms(s); | s->m->started_ms + s->m->ttl_most_ms;
 race: a shutdown of the primary does not end the wait after a start (X13) | worker/ha/failsafe/failsafe.c | if (m->saw_primary_run) | if (false)
-race: a leader key that was seen ends the wait after a start (X13) | worker/ha/failsafe/failsafe.c | if (c->last_leader_stopped || c->last_leader_demoted) { | if (c->leader_present) memcpy(m->shut_down, "any", 4); if (c->last_leader_stopped || c->last_leader_demoted) {
+race: a leader key that was seen ends the wait after a start (X13) | worker/ha/failsafe/failsafe.c | if (c->last_leader_stopped || c->last_leader_demoted) { | if (c->leader_present) { memcpy(m->shut_down, "any", 4); } if (c->last_leader_stopped || c->last_leader_demoted) {
 race: any pod takes over from a leader that stops (X330) | worker/ha/election/race.c | if (higher_pod_awaited(s)) | if (false)
 race: the pod with the highest number is awaited for ever (X330) | worker/ha/election/pod_order.c | if (s->v->now_ms >= until_ms) | until_ms = s->v->now_ms + POD_WAIT_MS; if (false)
 race: a failsafe promise is forgotten by a restart (X13) | worker/ha/failsafe/failsafe.c | int64_t until_ms = s->m->started_ms + longest_promise_ms(s); | int64_t until_ms = 0;

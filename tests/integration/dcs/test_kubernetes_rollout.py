@@ -17,9 +17,10 @@ LOOP_WAIT_S = 10
 
 
 @pytest.fixture
-def pods(work):
+def pods(work, request):
     names = iter(NAMES)
-    c = poolers.new_cluster(work, store=store_kubernetes.Store(work), member=lambda cluster, _: PoolerMember(cluster, next(names)),
+    c = poolers.new_cluster(work, getattr(request, "param", 3), store=store_kubernetes.Store(work),
+                            member=lambda cluster, _: PoolerMember(cluster, next(names)),
                             loop_wait=LOOP_WAIT_S, synchronous_mode="quorum", failsafe_mode=True)
     try:
         poolers.started(c)
@@ -53,12 +54,12 @@ def longest_pause(load):
     return max(b - a for a, b in zip(ends, ends[1:]))
 
 
-def test_a_rollout_needs_two_switchovers_at_most(pods):
-    low, middle, high = pods.members
-    # The first rollout leaves the highest number as the leader, which is the worst start for the second.
-    for expected in ([low, low, high], [middle, high, high]):
+# A rollout lists the number of the leader after each pod. The first one leaves the worst start for the second.
+@pytest.mark.parametrize("pods,rollouts", [(3, ([8, 8, 10], [9, 10, 10])), (2, ([8, 9], [8, 9]))], indirect=["pods"], ids=["three", "two"])
+def test_a_rollout_needs_two_switchovers_at_most(pods, rollouts):
+    for expected in rollouts:
         leaders = []
-        for m in (high, middle, low):
+        for m in reversed(pods.members):
             stays = pods.others(m)
             with Load([x.write_port for x in stays], standing=4, arrivals=5) as load:
                 replace(pods, m)
@@ -68,7 +69,7 @@ def test_a_rollout_needs_two_switchovers_at_most(pods):
             assert not load.errors() and load.lost_and_repeated(leaders[-1]) == ([], [])
             # The bound leaves room for a busy machine. A wait for ttl or loop_wait exceeds it.
             assert longest_pause(load) < LOOP_WAIT_S * 0.7
-        assert [m.name for m in leaders] == [m.name for m in expected]
+        assert [m.name for m in leaders] == ["it-%d" % n for n in expected]
     assert not [m.name for m in pods.members if "rule=X13" in m.proc.text()]
 
 
