@@ -39,6 +39,11 @@ static void check_log_file(struct worker *w)
 	logfile_check(&w->config);
 }
 
+static void check_chart_files(struct worker *w)
+{
+	volume_watch_follow(&w->config);
+}
+
 static void check_tls_files(struct worker *w)
 {
 	tls_watch_follow(&w->config);
@@ -131,6 +136,8 @@ static const struct after_events_step {
 } steps[] = {
 	{ .worker = follow_fast_failover },
 	{ .worker = check_log_file },
+	/* Before check_tls_files, because its reload also loads the new TLS files. */
+	{ .worker = check_chart_files },
 	{ .worker = check_tls_files },
 	{ .worker = check_duplicate_name },
 	{ .worker = run_postponed_reload },

@@ -45,8 +45,8 @@ static void take_peer(struct worker *w, struct ipc_msg *m)
 static void on_reload(void *arg)
 {
 	struct worker *w = arg;
-	config_reload(&w->config);
-	pooler_reload(&w->pooler);
+	if (config_reload(&w->config))
+		pooler_reload(&w->pooler);
 }
 
 static void on_order(const struct msg_order *o, void *arg)
@@ -262,8 +262,20 @@ static void on_tls_changed(void *arg)
 	pooler_reload(&w->pooler);
 }
 
-static const struct config_events config_events = { .applied = on_applied,
-	.tls_changed = on_tls_changed };
+/* A reload also reads the TLS files, of which the kubelet has made new copies. */
+static void on_volume_changed(void *arg)
+{
+	struct worker *w = arg;
+	if (w->shutdown_asked || !config_reload(&w->config))
+		return;
+	log_info("reloaded the configuration, because the kubelet has replaced its files");
+	pooler_reload(&w->pooler);
+	tls_watch_reloaded(&w->config);
+}
+
+static const struct config_events config_events = {
+	.applied = on_applied, .tls_changed = on_tls_changed, .volume_changed = on_volume_changed
+};
 
 /* ---- requests ---- */
 

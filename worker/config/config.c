@@ -13,6 +13,7 @@
 #include "common/config/container/container.h"
 #include "common/config/load/dynamic.h"
 #include "common/config/load/setting.h"
+#include "common/config/sections/chart.h"
 #include "common/config/sections/logging.h"
 #include "common/config/validate/open_rest.h"
 #include "common/core/ipc/bigtail.h"
@@ -446,10 +447,14 @@ enum err_code config_start(struct config *cf, const char *path, struct err *err)
 	const struct msg_welcome *m = &cf->g->welcome;
 	logfile_init(cf);
 	address_told(&cf->server->pg, on_address, cf);
+	volume_watch_begin(cf, path);
 	enum err_code rc = local_load(&cf->local, path, err);
 	if (rc == ERR_OK) {
+		bool takes_over = m->incarnation > 1 || m->in_handover;
+		if (takes_over && local_keep_for_pod(&cf->local, m->runtime_dir))
+			log_info("keeping the current configuration: " LOCAL_FOR_SUCCESSOR);
 		local_fit(&cf->local, NULL);
-		if (m->incarnation > 1 || m->in_handover)
+		if (takes_over)
 			local_keep_store(&cf->local, m->runtime_dir);
 		tell(buf_str(&cf->local.notes));
 		rc = config_refused(&cf->local, err);
@@ -493,30 +498,43 @@ static void take_local(struct config *cf)
 	keep_for_next(cf);
 }
 
-/* Only an edit is told: that file and store differ is usual after the first edit-config. */
+/* Only an edit is told: that file and store differ is usual after the first edit-config. The
+ * Helm chart runs edit-config itself. */
 static void tell_late_edit(const struct config *cf, const json_t *before)
 {
 	const json_t *now = json_path(cf->local.tree, VALIDATE_DYNAMIC);
-	if (cf->dynamic_from_store && now != NULL && !json_equal(before, now))
+	if (cf->dynamic_from_store && now != NULL && !json_equal(before, now) &&
+		!chart_is_used(cf->local.tree))
 		log_warning("bootstrap.dcs has changed, which has no effect on a cluster that "
 			    "exists: use pgregentctl edit-config");
 }
 
-void config_reload(struct config *cf)
+static void notify_reloading(struct config *cf)
 {
-	struct err err = ERR_INIT;
-	bool changed = false;
 	char text[128];
 	struct timespec ts;
 	clock_gettime(CLOCK_MONOTONIC, &ts);
 	snprintf(text, sizeof(text), "RELOADING=1\nMONOTONIC_USEC=%lld",
 		(long long)ts.tv_sec * 1000000 + ts.tv_nsec / 1000);
 	link_notify(cf->g, text);
+}
+
+bool config_reload(struct config *cf)
+{
+	struct err err = ERR_INIT;
+	bool changed = false;
+	notify_reloading(cf);
 	json_auto_t *first = json_incref(json_path(cf->local.tree, VALIDATE_DYNAMIC));
 	/* A warning during the reload is masked with g->tree, which must outlive it. */
 	json_auto_t *replaced = json_incref(cf->local.tree);
 	(void)replaced;
-	bool loaded = local_reload(&cf->local, &changed, &err) == ERR_OK;
+	enum err_code rc = local_reload(&cf->local, &changed, &err);
+	if (rc == ERR_STATE) {
+		log_info("not reloading: " LOCAL_FOR_SUCCESSOR);
+		link_notify(cf->g, "READY=1");
+		return false;
+	}
+	bool loaded = rc == ERR_OK;
 	bool valid = loaded && config_refused(&cf->local, &err) == ERR_OK;
 	utf8_copy(cf->file_error, sizeof(cf->file_error), valid ? "" : err.text);
 	if (!loaded)
@@ -533,6 +551,7 @@ void config_reload(struct config *cf)
 	stale_member(cf->g);
 	link_notify(cf->g, "READY=1");
 	turn_want(cf->g, "reload");
+	return true;
 }
 
 void config_send_api(struct config *cf)

@@ -11,8 +11,9 @@
 
 /* What is reported upwards. */
 struct config_events {
-	void (*applied)(void *arg);	/* settings are in force, maybe the same as before */
-	void (*tls_changed)(void *arg); /* a TLS file of PostgreSQL was replaced */
+	void (*applied)(void *arg);	   /* settings are in force, maybe the same as before */
+	void (*tls_changed)(void *arg);	   /* a TLS file of PostgreSQL was replaced */
+	void (*volume_changed)(void *arg); /* the kubelet has replaced the configuration's files */
 };
 
 struct config {
@@ -55,6 +56,14 @@ struct config {
 		bool asking;
 	} tls;
 
+	/* volume_watch.c: the kubelet's link, and the directory to which it led last */
+	struct {
+		char link[LIMIT_PATH]; /* "" = the configuration has no directory */
+		uint64_t inode;
+		int64_t mtime_us, next_ms;
+		bool asking;
+	} volume;
+
 	/* logfile.c: log.dir */
 	struct {
 		char dir[LIMIT_PATH]; /* "" = standard error */
@@ -65,7 +74,8 @@ struct config {
 };
 
 MUST_USE enum err_code config_start(struct config *cf, const char *path, struct err *err);
-void config_reload(struct config *cf);	     /* SIGHUP, POST /reload */
+/* SIGHUP, POST /reload. False: nothing was done, because the file is for the pod's successor. */
+bool config_reload(struct config *cf);
 void config_take_dynamic(struct config *cf); /* after a snapshot: C.config may have changed */
 void config_load_cache(struct config *cf);   /* once, when there are files */
 void config_take_restored(struct config *cf, const char *text, size_t len);
@@ -85,7 +95,11 @@ MUST_USE enum err_code config_check_file(
 /* ERR_NOTFOUND: no store is named; else this version cannot use it. */
 MUST_USE enum err_code config_store_refused(const json_t *tree, struct err *err);
 
-void tls_watch_follow(struct config *cf); /* often */
+void tls_watch_follow(struct config *cf);   /* often */
+void tls_watch_reloaded(struct config *cf); /* the present files need no reload of their own */
+/* Call it before the file is read first, so that no change between the two is missed. */
+void volume_watch_begin(struct config *cf, const char *path);
+void volume_watch_follow(struct config *cf); /* often */
 
 void logfile_init(struct config *cf);
 void logfile_apply(struct config *cf); /* the log section is new or was read again */

@@ -52,6 +52,11 @@ static void on_stat(struct host *h, const struct host_reply *r, void *arg)
 	cf->up->tls_changed(cf->arg);
 }
 
+void tls_watch_reloaded(struct config *cf)
+{
+	cf->tls.loaded = 0;
+}
+
 void tls_watch_follow(struct config *cf)
 {
 	int64_t now_ms = clock_boot_ms();

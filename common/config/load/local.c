@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "common/config/agent_user.h"
+#include "common/config/sections/chart.h"
 #include "common/config/sections/citus.h"
 #include "common/config/container/container.h"
 #include "common/config/load/env.h"
@@ -225,6 +226,8 @@ static enum err_code build(struct local_config *c, const char *text, struct err 
 			rc = err_set(err, ERR_NOMEM, 0,
 				"could not read the configuration: out of memory");
 	}
+	if (rc == ERR_OK && chart_is_for_successor(c->tree, next.tree))
+		rc = err_set(err, ERR_STATE, 0, LOCAL_FOR_SUCCESSOR);
 	if (rc == ERR_OK) {
 		struct local_config old = *c;
 		*c = next;

@@ -34,7 +34,9 @@ MUST_USE enum err_code local_load_for_caller(
 /* Makes the tree fit for use, now and after each reload: see validate_fit. Its lines are added to
  * notes. */
 void local_fit(struct local_config *c, const struct validate_pg *pg);
-/* Read the file again. *out_changed; on an error the old tree stays. */
+#define LOCAL_FOR_SUCCESSOR "the new configuration file is for the pod that replaces this one"
+/* Read the file again. *out_changed; on an error the old tree stays. ERR_STATE: see
+ * chart_is_for_successor(). */
 MUST_USE enum err_code local_reload(struct local_config *c, bool *out_changed, struct err *err);
 /* Reads the file as the next start would, and leaves c as it is. Call local_done() for out, also
  * after an error. */
@@ -65,6 +67,9 @@ MUST_USE enum err_code local_restore(struct local_config *c, const char *dir, st
 /* For a worker that takes over while the agent runs: the file may name another store by now, which
  * is for the next start. Told in notes. */
 void local_keep_store(struct local_config *c, const char *dir);
+/* For the same worker, before local_fit. True: the file is for the pod's successor by now, and the
+ * saved tree has replaced it. */
+bool local_keep_for_pod(struct local_config *c, const char *dir);
 /* What would stop a start later on, told before the first contact with the store: all findings in
  * err, separated by "; ". ERR_INVAL with findings. */
 MUST_USE enum err_code local_check(const struct local_config *c, struct err *err);

@@ -3,6 +3,7 @@
  */
 #include <string.h>
 
+#include "common/config/sections/chart.h"
 #include "common/config/sections/citus.h"
 #include "common/config/load/local.h"
 #include "common/config/show.h"
@@ -152,4 +153,15 @@ void local_keep_store(struct local_config *c, const char *dir)
 	keep_store(c, saved);
 	keep_citus(c, saved);
 	json_decref(saved);
+}
+
+bool local_keep_for_pod(struct local_config *c, const char *dir)
+{
+	struct err err = ERR_INIT;
+	json_auto_t *saved = NULL;
+	if (read_saved(dir, &saved, &err) != ERR_OK || !chart_is_for_successor(saved, c->tree))
+		return false;
+	json_decref(c->tree);
+	c->tree = json_incref(saved);
+	return true;
 }
