@@ -2,6 +2,7 @@
  * create-app logs in as the application before it prints the strings. See app.h. */
 #include <string.h>
 
+#include "common/config/sections/chart.h"
 #include "common/config/sections/pooler.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
@@ -100,7 +101,11 @@ void app_probe_await(const struct view *v, const struct login *l, const struct a
 		if (serves(m) && (member_is_leader(m) || !unread))
 			(void)await_port(&p, app, m, json_path_int(m, "port"));
 	}
-	if (p.shut_out)
+	if (p.shut_out && chart_is_used(l->tree))
+		(void)fputs("Note: the chart's value pgHba does not admit the role from this pod. "
+			    "Check that it admits the application's pods.\n",
+			stderr);
+	else if (p.shut_out)
 		(void)fprintf(stderr, "Note: pg_hba does not admit the role from this node. If it "
 				      "does not admit the application's hosts either, use "
 				      "pgregentctl edit-config --add-hba.\n");
@@ -108,8 +113,8 @@ void app_probe_await(const struct view *v, const struct login *l, const struct a
 		return;
 	json_array_foreach(json_object_get(v->doc, "members"), index, m)
 	{
-		/* Only in a cluster of init do all poolers have the ports of this node's. */
-		bool known = login_is_of_init(l) ||
+		/* Only with init or the chart do all poolers have the ports of this node's. */
+		bool known = login_is_of_init(l) || chart_is_used(l->tree) ||
 			     str_eq(member_str(m, "name"), json_path_str(l->tree, "name"));
 		if (serves(m) && known)
 			conclusive &= await_pooler(&p, app, m, &pooler);

@@ -46,7 +46,8 @@ static const char state_sql[] =
 	" WHERE datname = $2::text::name), EXISTS (SELECT FROM pg_database"
 	" WHERE datname = $2::text::name AND " APP_DATABASE_IS_CLOSED "),"
 	" EXISTS (SELECT FROM pg_authid WHERE rolname = $1::text::name AND rolcanlogin"
-	" AND rolpassword LIKE 'md5%' AND NOT (rolsuper OR rolreplication))";
+	" AND rolpassword LIKE 'md5%' AND NOT (rolsuper OR rolreplication)),"
+	" (SELECT rolpassword FROM pg_authid WHERE rolname = $1::text::name)";
 /* Release 0.4.0 wrote only the comment. Such a role is ours unless somebody else can have made it:
  * an older role with CREATEROLE, or one that administers it. */
 static const char forger_sql[] =
@@ -58,7 +59,9 @@ static const char forger_sql[] =
 struct run {
 	struct app app;
 	PGconn *conn;
-	char password[PASSWORD_CHARS + 1];
+	char password[APP_PASSWORD_BYTES];
+	bool password_given; /* by --password-file; it is never printed */
+	bool unconfirmed;    /* the role's comment says that a run has not finished */
 	bool creates_role, creates_database, sets_password;
 	bool database_exists; /* an interrupted run may have left it closed */
 };
@@ -137,7 +140,11 @@ static void plan(struct run *r, bool new_password)
 	r->creates_role = PQgetisnull(state, 0, 2);
 	r->database_exists = !PQgetisnull(state, 0, 3);
 	r->creates_database = !r->database_exists || str_eq(PQgetvalue(state, 0, 4), "t");
-	r->sets_password = new_password || !str_eq(mark, MARK);
+	r->unconfirmed = !str_eq(mark, MARK);
+	/* A new salt would end the logins of a pooler, which has keys for the stored one. */
+	r->sets_password = r->password_given
+				   ? !app_password_matches(PQgetvalue(state, 0, 6), r->password)
+				   : new_password || r->unconfirmed;
 	if (str_eq(PQgetvalue(state, 0, 0), "t"))
 		fail("The leader is in recovery, so nothing was changed. In a standby cluster, "
 		     "create the application at the primary site");
@@ -182,7 +189,8 @@ static void create(const struct run *r, struct login *l, const json_t *leader)
 static void set_password(struct run *r)
 {
 	AUTO(buf) sql = BUF_INIT(SQL_BYTES);
-	login_make_password(r->password);
+	if (!r->password_given)
+		login_make_password(r->password);
 	AUTO_FREE char *verifier =
 		PQencryptPasswordConn(r->conn, r->password, r->app.role, "scram-sha-256");
 	if (verifier == NULL)
@@ -198,11 +206,13 @@ static void set_password(struct run *r)
 static void confirm_password(const struct run *r)
 {
 	AUTO(buf) sql = BUF_INIT(SQL_BYTES);
-	if (fflush(stdout) != 0 || ferror(stdout))
+	if (!r->password_given && (fflush(stdout) != 0 || ferror(stdout)))
 		fail("Could not print the password. Repeat the command, which sets another one");
 	add_mark(r, &sql, MARK);
 	execute(r, buf_str(&sql),
-		"record the password as printed, so the next run sets another one");
+		r->password_given
+			? "record the role as finished"
+			: "record the password as printed, so the next run sets another one");
 }
 
 static json_t *read_authority(const struct login *l)
@@ -244,7 +254,10 @@ static void print_text(
 	else
 		printf("The role %s and its database %s exist already.%s\n", app->role,
 			app->database, r->sets_password ? "" : " Nothing was changed.");
-	if (r->sets_password)
+	if (r->password_given)
+		printf("The password %s that of the file, and the strings lack it.\n\n",
+			r->sets_password ? "is now" : "is");
+	else if (r->sets_password)
 		printf("\nPassword: %s\nStore the password now, because it cannot be shown "
 		       "again.\n\n",
 			app->password);
@@ -270,7 +283,7 @@ static void print_json(const struct run *r, json_t *connection, json_t *authorit
 
 void cmd_create_app(struct ctl *c, const struct args *a)
 {
-	const char *database = args_value(a, "database");
+	const char *database = args_value(a, "database"), *file = args_value(a, "password-file");
 	struct view v;
 	struct login login;
 	if (a->word_count == 0)
@@ -279,6 +292,11 @@ void cmd_create_app(struct ctl *c, const struct args *a)
 	check_name("role", r.app.role);
 	check_name("database", r.app.database);
 	check_pooler_can_serve(r.app.database);
+	if (file != NULL) {
+		app_password_read(file, r.password);
+		r.app.password = r.password;
+		r.password_given = true;
+	}
 	const char *proxy = connect_proxy_option(a);
 	const char *scope = source_scope(c, a->word_count > 1 ? a->words[1] : NULL);
 	source_read(c, scope, &v);
@@ -295,12 +313,14 @@ void cmd_create_app(struct ctl *c, const struct args *a)
 		set_password(&r);
 	if (r.sets_password || r.creates_database)
 		app_probe_await(&v, &login, &r.app);
+	if (r.password_given)
+		r.app.password = NULL;
 	fill_strings(&connection, &v, &login, &r.app, proxy);
 	if (str_eq(args_value(a, "format"), "json"))
 		print_json(&r, connection, authority);
 	else
 		print_text(&r, connection, args_value(a, "driver"), authority);
-	if (r.sets_password)
+	if (r.sets_password || r.unconfirmed)
 		confirm_password(&r);
 	PQfinish(r.conn);
 	login_done(&login);

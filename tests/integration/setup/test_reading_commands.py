@@ -64,7 +64,7 @@ NOT_THERE = {"standby-leader"}
 NODE = "--name --address --port --rest-port --raft-port --data-dir --wal-dir --memory --bin-dir --socket-dir --user --foreground --no-start " \
        "--config --dir"
 CHANGES = {
-    "pgregentctl ui": "--logout", "pgregentctl create-app": "--database --new-password --driver --proxy --format",
+    "pgregentctl ui": "--logout", "pgregentctl create-app": "--database --new-password --password-file --driver --proxy --format",
     "pgregentctl test-notify": "--group --format",
     "pgregentctl edit-config": "--group --force --quiet --set --pg --apply --replace --add-hba --remove-hba",
     "pgregentctl restart": "--group --force --role --any --pending --pg-version --scheduled --timeout --rolling --all --allow-fewer-standbys "

@@ -1,0 +1,191 @@
+"""The agent and pgregentctl in a pod whose file has the section kubernetes.chart. The test writes the volume as the kubelet does."""
+import itertools
+import json
+import os
+import pathlib
+import shutil
+import signal
+import socket
+import ssl
+import struct
+
+import psycopg2
+import pytest
+
+from basics.pki import pki  # noqa: F401: fixture
+from basics.util import descendants, wait_until
+from namespaces.pods import Pod, write
+
+pytestmark = pytest.mark.root
+RIGHTS = {"endpoints": "get list watch create patch", "pods": "get list watch patch", "services": "create"}
+LABELS = {"application": "pgregent", "cluster-name": "shop"}
+DCS = {"ttl": 20, "loop_wait": 2, "retry_timeout": 8, "synchronous_mode": "quorum", "failsafe_mode": True, "postgresql": {"use_pg_rewind": True}}
+FOR_SUCCESSOR = "the new configuration file is for the pod that replaces this one"
+
+
+class Release:
+    def __init__(self, space, certificates, replicas):
+        self.space, self.certificates, self.versions, self.pods = space, certificates, itertools.count(), []
+        self.chart, self.rules, self.certificate = {"replicas": replicas, "pod_settings": "a", "tls_secret": "shop-tls"}, [], "server"
+        for number in range(replicas):
+            self.pods.append(self.start(f"shop-{number}", "pgregent"))
+            self.pods[-1].wait_label("role", "replica" if number else "primary")
+        self.leader = self.pods[0]
+
+    def project(self, pod):
+        """Writes a new directory, and then replaces the link ..data."""
+        volume, version = pod.dir + "/file", f"..{next(self.versions)}"
+        settings = {"scope": "shop", "bootstrap": {"dcs": DCS, "initdb": ["data-checksums", "no-sync", {"locale": "C"}]},
+                    "kubernetes": {"labels": {"application": "pgregent"}, "use_endpoints": True, "chart": self.chart},
+                    "pooler": {"listen": pod.address + ":6432", "read_listen": pod.address + ":6433", "limit_connections": True,
+                               "authentication": {"password": "pooler-secret"}},
+                    "postgresql": {"data_dir": pod.dir + "/pgdata/data", "pg_hba": [
+                        "local all all trust", "hostssl replication standby all scram-sha-256", *self.rules, "host all all all scram-sha-256"]}}
+        write(f"{volume}/{version}/pgregent.yml", json.dumps(settings))
+        for name, source in {"tls.crt": self.certificate + ".crt", "tls.key": self.certificate + ".key", "ca.crt": "ca.crt"}.items():
+            write(f"{volume}/{version}/tls/{name}", pathlib.Path(self.certificates, source).read_text(), 0o600)
+        old = os.path.realpath(volume + "/..data")
+        os.symlink(version, volume + "/..data_tmp")
+        os.rename(volume + "/..data_tmp", volume + "/..data")
+        if os.path.islink(volume + "/tls"):
+            shutil.rmtree(old)
+        else:
+            for name in ("pgregent.yml", "tls"):
+                os.symlink("..data/" + name, f"{volume}/{name}")
+
+    def start(self, name, *command, labels=LABELS):
+        pod = Pod(self.space, name, labels)
+        volume = pod.dir + "/file"
+        self.project(pod)
+        return pod.start({"PATRONI_NAME": name, "PATRONI_KUBERNETES_NAMESPACE": self.space.name, "PATRONI_KUBERNETES_POD_IP": pod.address,
+                          "POD_IP": pod.address, "PATRONICTL_CONFIG_FILE": volume, "ALLOW_NOSSL": "true",
+                          "SSL_CERTIFICATE_FILE": volume + "/tls/tls.crt", "SSL_PRIVATE_KEY_FILE": volume + "/tls/tls.key",
+                          "PATRONI_SUPERUSER_PASSWORD": "super-secret", "PATRONI_REPLICATION_PASSWORD": "standby-secret",
+                          "PATRONI_RESTAPI_USERNAME": "pgregent", "PATRONI_RESTAPI_PASSWORD": "rest-secret"},
+                         (*command, volume) if command == ("pgregent",) else command)
+
+    def job(self):
+        pod = self.start("shop-job", "sh", "-c", "echo started; exec sleep 900", labels={})
+        wait_until(lambda: "started" in pod.proc.text(), 30, "the Job's pod runs")
+        return pod
+
+    def upgrade(self):
+        for pod in self.pods:
+            self.project(pod)
+
+    def delete(self, pod):
+        pod.proc.signal(signal.SIGTERM)
+        pod.proc.wait(60)
+        self.space.server.change("DELETE", f"{self.space.path}/pods/{pod.name}?gracePeriodSeconds=0", None)
+        self.pods.remove(pod)
+
+    def conditions(self):
+        return json.loads(self.leader.run("pgregentctl", "status", "--format", "json").stdout)["conditions"]
+
+    def wait_healthy(self):
+        wait_until(lambda: self.leader.run("pgregentctl", "status").returncode == 0, 90, self.conditions, every=1)
+
+
+@pytest.fixture
+def install(namespace, pki):  # noqa: F811
+    return lambda replicas: Release(namespace(RIGHTS), pki, replicas)
+
+
+def ctl(pod, *words, status=0, stdin=""):
+    done = pod.run("pgregentctl", *words, stdin=stdin)
+    assert done.returncode == status, done.stdout + done.stderr
+    return done.stdout + done.stderr
+
+
+def served_certificate(pod, port):
+    context = ssl.create_default_context()
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    with socket.create_connection((pod.address, port), 10) as plain:
+        plain.sendall(struct.pack("!ii", 8, 80877103))
+        assert plain.recv(1) == b"S"
+        with context.wrap_socket(plain) as tls:
+            return tls.getpeercert(True)
+
+
+def test_the_job_works_from_a_pod_that_is_no_member(install):
+    shop = install(2)
+    job, leader = shop.job(), shop.leader
+    file = pathlib.Path(job.dir, "password")
+
+    def create_app(content, *words, status=0):
+        file.write_bytes(content)
+        said = ctl(job, "create-app", "web", "--password-file", str(file), *words, status=status)
+        assert "s3cr" not in said and "Warning" not in said, said
+        return said
+
+    def verifier():
+        return leader.sql("SELECT rolpassword FROM pg_authid WHERE rolname = 'web'")
+
+    for content, reason in {b"": "is empty", b"\xef\xbb\xbf\r\n": "is empty", b"s3cr\ns3cr\n": "one line", b"s3cr\0t": "one line",
+                            b"s3cr" * 300: "over 1023 bytes"}.items():
+        assert reason in create_app(content, status=1)
+    assert "No such file" in ctl(job, "create-app", "web", "--password-file", "/nowhere", status=1) and verifier() == []
+    assert "Created the role web" in create_app("s3cr 't:ä".encode())
+    first = verifier()
+    for port in (5432, 6432):
+        assert leader.sql("SELECT current_user", user="web", dbname="web", password="s3cr 't:ä", port=port) == [("web",)]
+    for encoding, end in (("utf-8", "\n"), ("utf-8-sig", "\r\n"), ("utf-16", "\r\n")):
+        assert "Nothing was changed" in create_app(("s3cr 't:ä" + end).encode(encoding))
+    assert "Nothing was changed" in ctl(job, "create-app", "web", "--password-file", "-", stdin="s3cr 't:ä\n")
+    # A run that was killed before its last step must not leave the password to be replaced by the next plain run.
+    leader.sql("COMMENT ON ROLE web IS 'created by pgregentctl create-app, which has not finished'")
+    create_app("s3cr 't:ä".encode())
+    assert "Nothing was changed" in ctl(job, "create-app", "web") and verifier() == first
+    changed = json.loads(create_app(b"s3cr-2\n", "--format", "json"))
+    assert changed["changed"] and changed["password"] is None
+    assert leader.sql("SELECT 1", user="web", dbname="web", password="s3cr-2") == [(1,)]
+
+    assert "Warning" not in ctl(job, "edit-config", "--force", "--apply", "-", stdin='{"postgresql": {"parameters": {"max_connections": 123}}}')
+    shop.wait_healthy()
+    ctl(job, "restart", "shop", "--rolling", "--force", "--allow-fewer-standbys")
+    for pod in shop.pods:
+        assert pod.sql("SHOW max_connections") == [("123",)]
+    started = [pod.sql("SELECT pg_postmaster_start_time()") for pod in shop.pods]
+    ctl(job, "restart", "shop", "--rolling", "--force")
+    assert [pod.sql("SELECT pg_postmaster_start_time()") for pod in shop.pods] == started
+
+
+def test_new_files_of_the_volume_are_reloaded_unless_they_are_for_the_next_pod(install, pki):  # noqa: F811
+    shop = install(1)
+    pod = shop.leader
+
+    def rejected():
+        return [user for (user,), in pod.sql("SELECT user_name FROM pg_hba_file_rules WHERE auth_method = 'reject'")]
+
+    def renew(name):
+        shop.certificate = name
+        shop.upgrade()
+        expected = ssl.PEM_cert_to_DER_cert(pathlib.Path(pki, name + ".crt").read_text())
+        for port in (5432, 6432):
+            wait_until(lambda: served_certificate(pod, port) == expected, 30, f"port {port} has the new certificate", every=0.3)
+
+    pod.wait_sql("CREATE ROLE web LOGIN PASSWORD 'x'", None)
+    pod.wait_sql("SELECT 1", [(1,)], user="web", password="x", port=6432)
+    assert "kubelet" not in pod.proc.text()
+    shop.rules = ["host all one all reject"]
+    shop.upgrade()
+    wait_until(lambda: rejected() == ["one"], 30, "the rule is written", every=0.3)
+    renew("server2")
+    with pytest.raises(psycopg2.OperationalError, match="pg_hba.conf rejects"):
+        pod.sql("SELECT 1", user="one", password="x")
+
+    shop.rules, shop.chart["pod_settings"] = ["host all two all reject"], "b"
+    renew("server")
+    assert pod.proc.text().count("not reloading: " + FOR_SUCCESSOR) == 1
+    pod.proc.signal(signal.SIGHUP)
+    wait_until(lambda: pod.proc.text().count("not reloading: " + FOR_SUCCESSOR) == 2, 30, "SIGHUP does not load that file either")
+    assert "never tried" not in pod.rest("/pgregent/member")[1]
+    worker, = [pid for pid in descendants(pod.proc.pid) if pathlib.Path(f"/proc/{pid}/comm").read_text() == "pgregent-worker\n"]
+    os.kill(worker, signal.SIGKILL)
+    wait_until(lambda: "keeping the current configuration: " + FOR_SUCCESSOR in pod.proc.text(), 30, "nor does the next worker")
+    wait_until(lambda: pod.rest("/pgregent/member")[0] == 200, 30, "that worker runs")
+    assert rejected() == ["one"]
+
+    shop.chart["pod_settings"] = "a"
+    shop.upgrade()
+    wait_until(lambda: rejected() == ["two"], 30, "after helm rollback the file is this pod's again", every=0.3)
