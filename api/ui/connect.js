@@ -13,9 +13,10 @@ function showStrings() {
   show($('connect'),
     KINDS.filter(([kind]) => chosen[kind]).map(([kind, title, use]) => el('div', {'data-name': kind},
       el('p', {}, el('strong', {}, title), ' ', el('span', {class: 'muted'}, use)), copyable(chosen[kind], `the ${kind} string`))),
-    connection.ca_file && el('div', {'data-name': 'ca'},
-      el('p', {}, el('strong', {}, 'Certificate authority'), ' ', el('span', {class: 'muted'}, 'run this on a node, and give the file to the client')),
-      copyable('pgregentctl generate ca > postgres-ca.crt', 'the command that prints the authority')),
+    (connection.ca_file || connection.ca_command) && el('div', {'data-name': 'ca'},
+      el('p', {}, el('strong', {}, 'Certificate authority'), ' ',
+        el('span', {class: 'muted'}, `run this${connection.ca_command ? '' : ' on a node'}, and give the file to the client`)),
+      copyable(connection.ca_command ?? 'pgregentctl generate ca > postgres-ca.crt', 'the command that prints the authority')),
     el('p', {class: 'muted'}, chosen.note, chosen.tested ? '' : ' Not tested with this driver.'));
 }
 

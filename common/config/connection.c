@@ -6,10 +6,13 @@
 
 #include "common/config/load/local.h"
 #include "common/config/load/setting.h"
+#include "common/config/sections/chart.h"
 #include "common/config/sections/vip.h"
 #include "common/core/hash.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
+
+#define CA_COMMAND "kubectl get secret %s -n %s -o jsonpath='{.data.ca\\.crt}' | base64 -d >%s"
 
 enum port_kind { PORT_POSTGRES, PORT_WRITE, PORT_READ, PORT_COUNT };
 
@@ -115,8 +118,52 @@ void connection_session_database(const char *database, char out[static CONNECTIO
 		(unsigned long long)hash_add_str(HASH_START, database));
 }
 
+static void add_service(json_t *hosts, const json_t *tree, const char *suffix, int port)
+{
+	char host[LIMIT_URL];
+	if (str_format(host, sizeof(host), "%s%s.%s.svc", json_path_or_empty(tree, "scope"), suffix,
+		    chart_namespace(tree)))
+		add_host(hosts, host, port);
+}
+
+/* The Service of the replicas leads nowhere while none is ready, so the leader's follows it. */
+static json_t *service_endpoint(const json_t *tree, enum port_kind kind, bool reads)
+{
+	static const int ports[] = {
+		[PORT_POSTGRES] = 5432, [PORT_WRITE] = 6432, [PORT_READ] = 6433
+	};
+	json_t *hosts = json_array();
+	if (kind == PORT_POSTGRES && reads && json_path_int(tree, "kubernetes.chart.replicas") > 1)
+		add_service(hosts, tree, "-repl", ports[kind]);
+	add_service(hosts, tree, kind == PORT_POSTGRES ? "" : "-pooler", ports[kind]);
+	return json_pack("{s:o,s:b,s:b}", "hosts", hosts, "through_pooler", kind != PORT_POSTGRES,
+		"one_host", true);
+}
+
+/* The address of a pod ends with the pod, so the strings name the Services of the Helm chart. */
+static json_t *describe_services(const json_t *tree)
+{
+	bool pooled = port_of(tree, "pooler.listen") != 0;
+	bool reads_pooled = pooled && port_of(tree, "pooler.read_listen") != 0;
+	const char *secret = json_path_text(tree, "kubernetes.chart.tls_secret");
+	json_t *ca_command = secret == NULL ? NULL
+					    : json_sprintf(CA_COMMAND, secret,
+						      chart_namespace(tree), CONNECTION_CA_FILE);
+	json_t *connection = json_pack("{s:b,s:n,s:n,s:n,s:b,s:o*,s:{s:o,s:o,s:o}}",
+		"through_pooler", pooled, "ca_file", "host_name", "vip", "services", true,
+		"ca_command", ca_command, "endpoints", "application",
+		service_endpoint(tree, pooled ? PORT_WRITE : PORT_POSTGRES, false), "read",
+		service_endpoint(tree, reads_pooled ? PORT_READ : PORT_POSTGRES, true), "direct",
+		service_endpoint(tree, PORT_POSTGRES, false));
+	connection_set_strings(
+		connection, &(struct connection_options){ .only_basic_drivers = true });
+	return connection;
+}
+
 json_t *connection_describe(const json_t *tree, const struct cluster *c)
 {
+	if (chart_is_used(tree))
+		return describe_services(tree);
 	struct err err = ERR_INIT;
 	struct layout l = { .tree = tree,
 		.cluster = c,

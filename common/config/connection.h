@@ -34,6 +34,8 @@ struct connection_options {
 /* The object "connection" of a member's report, as a new reference:
  *
  *   through_pooler, ca_file, host_name, vip, timeout_s
+ *   in a pod of the Helm chart also services: true, and with a Secret ca_command, which saves
+ *              CONNECTION_CA_FILE
  *   endpoints: {application, read, direct: {hosts: [{host, port}], through_pooler, one_host}}
  *              and session, if the pooler serves connection_session_database() there
  *   strings: [{driver, application, read, direct, string, note, tested}]

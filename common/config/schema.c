@@ -371,9 +371,9 @@ const struct schema_row schema_rows[] = {
 	OPT("kubernetes.retriable_http_codes", ANY, .check = check_http_codes, ABOUT(RELOAD, "status codes after which a request is repeated, besides 429, 500, 503 and 504", .values = "list of numbers")),
 	OPT("kubernetes.bootstrap_labels", MAP, ABOUT(RELOAD, "labels of a pod while its data directory is being created", .values = "map")),
 	ALSO("kubernetes.chart", SECTION),
-	ALSO("kubernetes.chart.replicas", INT, ABOUT(RELOAD, "set by the Helm chart: the number of pods")),
-	ALSO("kubernetes.chart.pod_settings", TEXT, ABOUT(AGENT, "a file with another value is not reloaded")),
-	ALSO("kubernetes.chart.tls_secret", TEXT, ABOUT(RELOAD, "the Secret whose `ca.crt` verifies the Services")),
+	ALSO("kubernetes.chart.replicas", INT, ABOUT(RELOAD, "the Helm chart's pods")),
+	ALSO("kubernetes.chart.pod_settings", TEXT, ABOUT(AGENT, "another value prevents a reload")),
+	ALSO("kubernetes.chart.tls_secret", TEXT, ABOUT(RELOAD, "the Secret with `ca.crt`")),
 
 	SOME("raft", SECTION),
 	REQ("raft.self_addr", CHECK, .check = check_connect_address, ABOUT(AGENT, "where the other nodes reach this one; its etcd has this port, and PORT + 100 for clients", .values = "HOST:PORT", .by_default = "no vote")),

@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "common/config/load/managed.h"
+#include "common/config/sections/chart.h"
 #include "common/core/clock.h"
 #include "common/core/iso8601.h"
 #include "common/core/str.h"
@@ -131,7 +132,7 @@ static void detect_missing_members(struct explain *ex)
 		unsigned i = 0;
 		while (i < c->member_count && !str_eq(present[i], c->retain_slots[k]))
 			i++;
-		if (i == c->member_count)
+		if (i == c->member_count && !chart_has_removed(ex->g->tree, c, c->retain_slots[k]))
 			condition_holds(&ex->conditions, CONDITION_MEMBER_MISSING,
 				.slot = c->retain_slots[k],
 				.limit_ms = ex->g->set.member_slots_ttl_ms);

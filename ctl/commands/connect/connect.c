@@ -173,16 +173,30 @@ void connect_print_uses(const json_t *connection, const char *driver, const char
 	printf("\n");
 }
 
+void connect_print_ca_command(const json_t *connection)
+{
+	const char *command = json_path_str(connection, "ca_command");
+	if (command == NULL)
+		return;
+	printf("Each client needs the cluster's CA in its working directory:\n%*s", INDENT, "");
+	print_line(command);
+	printf("In a pod, mount the key ca.crt of that Secret, and give sslrootcert its path.\n");
+}
+
 static void print_how_to_use(const json_t *connection)
 {
 	const char *name = json_path_str(connection, "host_name");
 	const char *vip = json_path_str(connection, "vip");
 	bool has_proxy = json_path_str(connection, "proxy") != NULL;
 	AUTO(buf) text = BUF_INIT(LIMIT_PATH);
-	buf_addf(&text,
-		"Replace USER and the database postgres, and give the password separately. "
-		"%s after a node has joined or left.",
-		has_proxy ? "Repeat pgregentctl generate haproxy" : "Print the strings again");
+	buf_adds(&text,
+		"Replace USER and the database postgres, and give the password separately. ");
+	if (json_is_true(json_object_get(connection, "services")) && !has_proxy)
+		buf_adds(&text, "The hosts are Services, and resolve only inside Kubernetes.");
+	else
+		buf_addf(&text, "%s after a node has joined or left.",
+			has_proxy ? "Repeat pgregentctl generate haproxy"
+				  : "Print the strings again");
 	if (name != NULL && !has_proxy)
 		buf_addf(&text, " The name %s must resolve to %s.", name,
 			vip != NULL ? vip : "a load balancer or to the nodes");
@@ -191,6 +205,7 @@ static void print_how_to_use(const json_t *connection)
 		printf("Each client needs the cluster's CA in its working directory:\n"
 		       "%*spgregentctl generate ca >" CONNECTION_CA_FILE "\n",
 			INDENT, "");
+	connect_print_ca_command(connection);
 }
 
 static void print_all(const json_t *connection)

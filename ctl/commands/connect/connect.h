@@ -11,3 +11,5 @@ const char *connect_proxy_option(const struct args *a);
 /* One driver's string for each use, and its note. driver NULL: those of libpq, and the names of
  * the other drivers. */
 void connect_print_uses(const json_t *connection, const char *driver, const char *database);
+/* How a client gets the CA from the Secret of the Helm chart; nothing without such a Secret. */
+void connect_print_ca_command(const json_t *connection);

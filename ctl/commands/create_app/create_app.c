@@ -265,6 +265,7 @@ static void print_text(
 		printf("The strings lack the password, which cannot be shown again; --new-password "
 		       "sets another one.\n\n");
 	connect_print_uses(connection, driver, app->database);
+	connect_print_ca_command(connection);
 	if (authority != NULL)
 		printf("Save this as " CONNECTION_CA_FILE
 		       " in the application's working directory:\n\n%s",

@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "common/config/sections/chart.h"
 #include "common/core/clock.h"
 #include "common/core/log.h"
 #include "common/core/str.h"
@@ -569,7 +570,8 @@ json_t *slots_retain(struct server *srv)
 	unsigned kept = 0;
 	for (unsigned i = 0; i < k->retained_count; i++) {
 		if (now_ms - k->retained[i].seen_ms > srv->g->set.member_slots_ttl_ms ||
-			str_eq(k->retained[i].name, unused))
+			str_eq(k->retained[i].name, unused) ||
+			chart_has_removed(srv->g->tree, srv->store->c, k->retained[i].name))
 			continue;
 		k->retained[kept++] = k->retained[i];
 		json_array_append_new(list, json_string(k->retained[i].name));
