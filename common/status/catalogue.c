@@ -10,6 +10,7 @@
 #include "common/core/str.h"
 #include "common/core/utf8.h"
 #include "common/ext/json.h"
+#include "common/status/advice.h"
 
 static const struct entry entries[ENTRY_COUNT] = {
 #define HEADING(text)
@@ -324,6 +325,6 @@ json_t *entry_describe(const json_t *stored, const char *member, const char *sco
 	json_object_set_new(
 		out, "member", (e->flags & CLUSTER_WIDE) != 0 ? json_null() : json_string(member));
 	set_rendered(out, "message", e->message, member, scope);
-	set_rendered(out, "hint", e->hint, member, scope);
+	set_rendered(out, "hint", advice_hint(e), member, scope);
 	return out;
 }

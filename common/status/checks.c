@@ -7,6 +7,7 @@
 #include "common/core/invariant.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
+#include "common/status/advice.h"
 
 #define TEXT_BYTES 2048
 
@@ -57,7 +58,7 @@ void checks_found(json_t *doc, enum entry_id id, const char *member, const char 
 		json_pack("{s:s,s:s,s:s?,s:o,s:s,s:s}", "name",
 			check->alias != NULL ? check->alias : e->name, "level",
 			released_word((e->flags & DOCTOR_WARNS) != 0 ? LEVEL_WARNING : e->level),
-			"member", member, "what", what, "why", check->why, "fix", check->fix));
+			"member", member, "what", what, "why", check->why, "fix", advice_fix(id)));
 }
 
 void checks_skipped(json_t *doc, const char *member, const char *check, const char *fmt, ...)

@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "common/config/agent_user.h"
+#include "common/config/sections/chart.h"
 #include "common/core/wait.h"
 #include "common/model/managed.h"
 #include "common/core/duty.h"
@@ -17,6 +18,7 @@
 #include "common/ext/json.h"
 #include "common/model/defaults.h"
 #include "common/model/stores.h"
+#include "common/status/advice.h"
 #include "ctl/access/document.h"
 #include "ctl/access/groups.h"
 #include "ctl/access/rest.h"
@@ -193,6 +195,7 @@ void source_open(struct ctl *c)
 	c->store_named = names_store(&c->local);
 	local_fit(&c->local, NULL);
 	c->tree = json_is_object(c->local.tree) ? json_deep_copy(c->local.tree) : json_object();
+	advice_set_for_chart(chart_is_used(c->tree));
 	if (c->dcs_url != NULL)
 		dcs_url_apply(c);
 	c->store = dcs_choose(c->tree, c->backend, others, sizeof(others), &err) == ERR_OK;

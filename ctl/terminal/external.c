@@ -52,12 +52,15 @@ static int ended(struct child *c)
 	return c->status >= 0 ? c->status : 128 - c->status;
 }
 
-int external_edit(const char *file)
+int external_edit(const char *file, const char *instead)
 {
 	const char *const names[] = { getenv("EDITOR"), "editor", "vi" };
 	char editor[LIMIT_PATH];
-	if (!find_first(names, editor, sizeof(editor)))
-		fail("EDITOR environment variable is not set. editor or vi are not available");
+	if (!find_first(names, editor, sizeof(editor))) {
+		(void)unlink(file);
+		fail("EDITOR environment variable is not set. editor or vi are not available\n%s",
+			instead);
+	}
 	struct child c = { .argv = (const char *[]){ editor, file, NULL } };
 	start(&c);
 	return ended(&c);

@@ -9,6 +9,7 @@
 #include "common/core/clock.h"
 #include "common/core/hash.h"
 #include "common/ext/json.h"
+#include "common/status/advice.h"
 #include "common/status/status.h"
 #include "worker/base/base.h"
 
@@ -78,7 +79,7 @@ static void write_log(
 	AUTO(buf) hint = BUF_INIT(ENTRY_TEXT_BYTES);
 	const char *key = e->is_condition ? "condition" : "event";
 	entry_render(e->message, fields, g->welcome.name, g->welcome.scope, &message);
-	entry_render(e->hint, fields, g->welcome.name, g->welcome.scope, &hint);
+	entry_render(advice_hint(e), fields, g->welcome.name, g->welcome.scope, &hint);
 	g->journal.writes_log = true;
 	if (kind == JOURNAL_ENDED)
 		log_info("resolved condition=%s", e->name);

@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "common/config/load/setting.h"
+#include "common/config/sections/chart.h"
 #include "common/config/validate/open_rest.h"
 #include "common/core/clock.h"
 #include "common/core/str.h"
@@ -85,6 +86,9 @@ static void check_watchdog(struct checks *ck)
 	enum entry_id id =
 		mode == WATCHDOG_REQUIRED ? CONDITION_WATCHDOG_UNUSABLE : FINDING_NO_WATCHDOG;
 	const char *self = ck->g->welcome.name;
+	/* The chart's pods cannot get a device. */
+	if (mode != WATCHDOG_REQUIRED && chart_is_used(ck->g->tree))
+		return;
 	if (mode == WATCHDOG_OFF)
 		checks_found(ck->doc, FINDING_NO_WATCHDOG, self, "watchdog.mode is off");
 	else if (!watchdog_opened(ck->server))

@@ -23,6 +23,7 @@
 #include "common/dcs/etcd/embedded/embedded.h"
 #include "common/ext/json.h"
 #include "common/core/ipc/files_msgs.h"
+#include "common/status/advice.h"
 #include "worker/config/pg_context.h"
 #include "worker/postgres/config/address.h"
 #include "worker/postgres/operations/clone/bootstrap.h"
@@ -466,6 +467,7 @@ enum err_code config_start(struct config *cf, const char *path, struct err *err)
 	if (rc != ERR_OK)
 		return rc;
 	cf->g->tree = cf->local.tree;
+	advice_set_for_chart(chart_is_used(cf->local.tree));
 	cf->first_tree = json_deep_copy(cf->local.tree);
 	keep_for_next(cf);
 	const json_t *initial = json_path(cf->local.tree, "bootstrap.dcs");

@@ -4,6 +4,7 @@
 
 #include "common/config/load/dynamic.h"
 #include "common/config/params.h"
+#include "common/config/sections/chart.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
 #include "worker/config/config.h"
@@ -17,6 +18,13 @@ static const json_t *value_in(const json_t *tree, const char *key, const char *p
 /* The layers are those of common/config/load/local.c, from the top. */
 static json_t *source_of(const struct local_config *c, const char *key, const char *parameter)
 {
+	if (chart_is_used(c->tree)) {
+		const char *value = chart_value_of(key, parameter);
+		bool of_env = value_in(c->over, key, parameter) != NULL ||
+			      value_in(c->env, key, parameter) != NULL;
+		if (of_env || value != NULL)
+			return json_string(of_env ? "the chart's value env" : value);
+	}
 	if (value_in(c->over, key, parameter) != NULL)
 		return json_string("the variable SPILO_CONFIGURATION or PATRONI_CONFIGURATION");
 	if (value_in(c->env, key, parameter) != NULL)

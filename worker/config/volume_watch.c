@@ -1,7 +1,5 @@
 /* In a pod of the Helm chart, reloads when the kubelet has replaced the files of the volume with
- * the configuration. Worker process. In the event loop only pgregent-files reads the volume's
- * state.
- */
+ * the configuration. Worker process. It must not block the event loop. */
 #include <libgen.h>
 #include <stdlib.h>
 #include <string.h>

@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include "common/config/params.h"
+#include "common/config/sections/chart.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
 #include "common/status/catalogue.h"
@@ -164,7 +165,9 @@ void doctor_check_memory(struct doctor *d)
 				   : setting_of(s, "maintenance_work_mem");
 	double backends = 1024 * (setting_of(s, "max_connections") * setting_of(s, "work_mem") +
 					 setting_of(s, "autovacuum_max_workers") * vacuum_kb);
-	check_default_memory(d, shared, limit, limit < ram);
+	/* A pod without a limit shares the RAM with unknown others. */
+	if (limit < ram || !chart_is_used(d->tree))
+		check_default_memory(d, shared, limit, limit < ram);
 	/* Huge pages are not charged to a cgroup's memory limit. */
 	if (limit < ram && str_eq(member_str(s, "huge_pages"), "on"))
 		shared = 0;

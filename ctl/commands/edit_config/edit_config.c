@@ -9,6 +9,7 @@
 #include "common/config/access/rules_trial.h"
 #include "common/config/load/dynamic.h"
 #include "common/config/params.h"
+#include "common/config/sections/chart.h"
 #include "common/config/validate/change.h"
 #include "common/config/validate/deletion.h"
 #include "common/config/validate/program.h"
@@ -31,6 +32,10 @@
 #include "ctl/terminal/text.h"
 
 #define PATCH_WAIT_MS 40000
+#define WITHOUT_EDITOR                                                                             \
+	"Without an editor, use --set KEY=VALUE, --pg PARAMETER=VALUE or --apply FILE."
+#define VALUES_OF_CHART                                                                            \
+	"The chart's values postgresql.parameters and pgHba also change PostgreSQL's settings."
 
 static void print_warnings(const struct buf *lines)
 {
@@ -122,7 +127,7 @@ static void set_one(json_t *config, const char *text, bool parameter)
 	json_decref(value);
 }
 
-static json_t *edit(const char *scope, const char *text)
+static json_t *edit(const char *scope, const char *text, bool of_chart)
 {
 	char name[LIMIT_PATH], safe[LIMIT_NAME];
 	const char *tmp = getenv("TMPDIR");
@@ -142,7 +147,8 @@ static json_t *edit(const char *scope, const char *text)
 	size_t len = strlen(text);
 	if (fd < 0 || write(fd, text, len) != (ssize_t)len)
 		fail("The temporary file %s cannot be written", name);
-	int rc = external_edit(name);
+	int rc = external_edit(
+		name, of_chart ? WITHOUT_EDITOR "\n" VALUES_OF_CHART : WITHOUT_EDITOR);
 	if (rc != 0) {
 		(void)unlink(name);
 		fail("Editor exited with return code %d", rc);
@@ -175,13 +181,17 @@ static void change_rules(const struct args *a, json_t *config)
 	}
 }
 
-static json_t *changed(const struct args *a, const struct view *v, const char *text)
+static json_t *changed(
+	const struct ctl *c, const struct args *a, const struct view *v, const char *text)
 {
 	const char *replace = args_value(a, "replace"), *apply = args_value(a, "apply");
 	bool set = args_has(a, "set") || args_has(a, "pg") || args_has(a, "add-hba") ||
 		   args_has(a, "remove-hba");
+	bool of_chart = chart_is_used(c->tree) && str_eq(v->scope, json_path_str(c->tree, "scope"));
+	if (of_chart && (args_has(a, "add-hba") || args_has(a, "remove-hba")))
+		fail("The rules are in the chart's value pgHba: change it, and run helm upgrade");
 	if (replace == NULL && apply == NULL && !set)
-		return edit(v->scope, text);
+		return edit(v->scope, text, of_chart);
 	json_t *config = replace != NULL ? json_object() : json_deep_copy(v->config);
 	if (replace != NULL)
 		patch_by_file(config, replace); /* of nothing: a null is left out */
@@ -455,7 +465,7 @@ void cmd_edit_config(struct ctl *c, const struct args *a)
 	AUTO(buf) after = BUF_INIT(LIMIT_CONFIG_FILE);
 	if (!yaml_write(v.config, &before))
 		fail("The configuration is too large");
-	json_t *config = changed(a, &v, buf_str(&before));
+	json_t *config = changed(c, a, &v, buf_str(&before));
 	bool quiet = args_has(a, "quiet"), force = args_has(a, "force");
 	bool from_stdin =
 		str_eq(args_value(a, "apply"), "-") || str_eq(args_value(a, "replace"), "-");

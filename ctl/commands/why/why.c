@@ -4,9 +4,12 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "common/config/agent_user.h"
+#include "common/config/sections/chart.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
 #include "common/model/rules.h"
+#include "common/status/advice.h"
 #include "common/status/status.h"
 #include "ctl/access/gather.h"
 #include "ctl/access/source.h"
@@ -415,12 +418,25 @@ static bool explain_rule(const char *word, bool json)
 	return true;
 }
 
-static bool explain_entry(const char *word, bool json)
+/* A name is explained also without a usable configuration, so an error in it ends nothing. */
+static void choose_advice(const struct ctl *c)
+{
+	struct local_config config;
+	struct err err = ERR_INIT;
+	if (c->config_path == NULL || !caller_may_read(c->config_path))
+		return;
+	if (local_load_for_caller(&config, c->config_path, &err) == ERR_OK)
+		advice_set_for_chart(chart_is_used(config.tree));
+	local_done(&config);
+}
+
+static bool explain_entry(const struct ctl *c, const char *word, bool json)
 {
 	const char *equals = strchr(word, '=');
 	enum entry_id id = entry_named(equals != NULL ? equals + 1 : word);
 	if (id == ENTRY_NONE)
 		return false;
+	choose_advice(c);
 	const struct entry *e = entry_of(id);
 	const struct entry_check *check = entry_check_of(id);
 	bool finding = (e->flags & ONLY_DOCTOR) != 0;
@@ -428,7 +444,7 @@ static bool explain_entry(const char *word, bool json)
 	AUTO(buf) message = BUF_INIT(ENTRY_TEXT_BYTES);
 	AUTO(buf) hint = BUF_INIT(ENTRY_TEXT_BYTES);
 	entry_render_template(e->message, &message);
-	entry_render_template(e->hint, &hint);
+	entry_render_template(advice_hint(e), &hint);
 	if (json) {
 		print_json(json_pack("{s:s,s:s,s:s,s:s,s:s}", "kind", kind, "name", e->name,
 			"level", entry_level_word(e->level), "message", buf_str(&message), "hint",
@@ -523,7 +539,7 @@ void cmd_why(struct ctl *c, const struct args *a)
 		if (!json && (i > 0 || member != NULL))
 			printf("\n");
 		if (!explain_namesake(c, cluster, word, json) && !explain_rule(word, json) &&
-			!explain_entry(word, json))
+			!explain_entry(c, word, json))
 			why_live(c, cluster, word, json);
 	}
 }

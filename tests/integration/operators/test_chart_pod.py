@@ -3,6 +3,7 @@ import itertools
 import json
 import os
 import pathlib
+import re
 import shutil
 import signal
 import socket
@@ -21,6 +22,7 @@ RIGHTS = {"endpoints": "get list watch create patch", "pods": "get list watch pa
 LABELS = {"application": "pgregent", "cluster-name": "shop"}
 DCS = {"ttl": 20, "loop_wait": 2, "retry_timeout": 8, "synchronous_mode": "quorum", "failsafe_mode": True, "postgresql": {"use_pg_rewind": True}}
 FOR_SUCCESSOR = "the new configuration file is for the pod that replaces this one"
+OF_MACHINES = r"10\.9\.0\.\d|[vV]irtual IP|modprobe|systemctl|sysctl|node's file|load balancer|pgregent set|the RAM"
 
 
 class Release:
@@ -189,3 +191,58 @@ def test_new_files_of_the_volume_are_reloaded_unless_they_are_for_the_next_pod(i
     shop.chart["pod_settings"] = "a"
     shop.upgrade()
     wait_until(lambda: rejected() == ["two"], 30, "after helm rollback the file is this pod's again", every=0.3)
+
+
+def test_only_a_pod_below_replicas_is_missing(install):
+    shop = install(3)
+
+    def slots(pod):
+        return [name for name, in pod.sql("SELECT slot_name FROM pg_replication_slots ORDER BY 1")]
+
+    def missing():
+        return [c["fields"]["slot"] for c in shop.conditions() if c["name"] == "member_missing"]
+
+    shop.wait_healthy()
+    shop.chart["replicas"] = 2
+    shop.upgrade()
+    wait_until(lambda: "kubelet" in shop.leader.proc.text(), 30, "the leader has the new number")
+    assert slots(shop.leader) == ["shop_1", "shop_2"], "a pod that still runs keeps its slot"
+    shop.delete(shop.pods[2])
+    wait_until(lambda: [slots(pod) for pod in shop.pods] == [["shop_1"], ["shop_0"]], 40, "the slot is dropped on each member", every=0.5)
+    wait_until(lambda: not re.search("shop.2", json.dumps([shop.space.get("endpoints/" + name)["metadata"]["annotations"]
+                                                           for name in ("shop", "shop-sync")])), 30, "no key names the pod")
+    assert shop.conditions() == []
+    shop.delete(shop.pods[1])
+    wait_until(lambda: missing() == ["shop_1"], 60, shop.conditions, every=1)
+    assert slots(shop.leader) == ["shop_1"]
+    assert "kubectl" in ctl(shop.leader, "status", status=1)
+    # The kubelet can show the new file long after the pod is gone.
+    shop.chart["replicas"] = 1
+    shop.upgrade()
+    wait_until(lambda: missing() == [] and slots(shop.leader) == [], 30, shop.conditions, every=1)
+
+
+def test_commands_speak_of_services_and_values(install):
+    shop = install(2)
+    pod, domain = shop.leader, shop.space.name + ".svc"
+    shop.wait_healthy()
+    said = {words: ctl(pod, *words.split()) for words in ("connect", "connect --format json", "create-app web", "status", "why", "why no_watchdog",
+                                                          "why watchdog_unusable", "why memory_settings_default", "why hba_invalid")}
+    said["doctor"] = ctl(pod, "doctor", status=1)
+    for words, text in said.items():
+        assert not re.search(OF_MACHINES, " ".join(text.split())), words + ": " + text
+    for words in ("connect", "create-app web"):
+        for expected in (f"@shop-pooler.{domain}:6432/", f"@shop-pooler.{domain}:6433/", f"@shop.{domain}:5432/", "sslmode=verify-full",
+                         f"kubectl get secret shop-tls -n {shop.space.name}"):
+            assert expected in said[words], said[words]
+    assert "pgHba" in said["why hba_invalid"]
+    assert f"@shop.{domain}:5432/" in pod.rest("/pgregent/status")[1], "the web page has the same strings"
+    # The test's certificate lasts two days.
+    fixes = {f["condition"]: f["fix"] for f in json.loads(ctl(pod, "doctor", "--format", "json", status=1))["findings"]}
+    assert set(fixes) - {"pooler_without_prepared_statements"} == {"certificate_expires"} and "helm upgrade" in fixes["certificate_expires"]
+    for option in ("--add-hba", "--remove-hba"):
+        assert "value pgHba" in ctl(pod, "edit-config", "--force", option, "host all web all reject", status=1)
+    assert "value pgHba" in ctl(pod, "edit-config", "--force", "-s", "postgresql.pg_hba=[local all all trust, host all all all md5, "
+                                "host replication all all md5]")
+    done = pod.run("env", "PATH=/usr/local/bin", "pgregentctl", "edit-config")
+    assert done.returncode == 1 and "--set" in done.stderr and "postgresql.parameters" in done.stderr, done.stderr
