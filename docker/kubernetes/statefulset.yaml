@@ -5,7 +5,7 @@
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: shop-file
+  name: "shop-file"
   labels: {application: pgregent, cluster-name: shop}
 data:
   pgregent.yml: |
@@ -15,6 +15,9 @@ data:
       use_endpoints: true
       ports:
       - {name: postgresql, port: 5432}
+      chart:
+        replicas: 3
+        pod_settings: "0bd2fa4319b1ca0df3527d7d242b31edb6e4e04304943bb09759ecc3fc82885e"
     postgresql:
       data_dir: /home/postgres/pgdata/data
       pg_hba:
@@ -26,21 +29,23 @@ data:
       - "host all all all scram-sha-256"
     bootstrap:
       dcs:
+        failsafe_mode: true
         loop_wait: 10
         postgresql:
           use_pg_rewind: true
         retry_timeout: 10
+        synchronous_mode: quorum
         ttl: 30
       initdb:
       - encoding: UTF8
       - data-checksums
 ---
+# Do not delete this Service. With Endpoints as the DCS, the leader key and the leader's last LSN would be deleted too.
 apiVersion: v1
 kind: Service
 metadata:
   name: shop
   labels: {application: pgregent, cluster-name: shop}
-  # Deleting this Service would also delete the leader key and the leader's last LSN, which are in its Endpoints.
 spec:
   type: ClusterIP
   # No selector: the leader writes the address.
@@ -50,7 +55,7 @@ spec:
 apiVersion: v1
 kind: Service
 metadata:
-  name: shop-repl
+  name: "shop-repl"
   labels: {application: pgregent, cluster-name: shop}
 spec:
   type: ClusterIP
@@ -58,11 +63,11 @@ spec:
   ports:
   - {name: postgresql, port: 5432, targetPort: 5432}
 ---
+# This gives each pod a name: shop-0.shop-pods
 apiVersion: v1
 kind: Service
 metadata:
-  # Names of the single pods: shop-0.shop-pods
-  name: shop-pods
+  name: "shop-pods"
   labels: {application: pgregent, cluster-name: shop}
 spec:
   clusterIP: None
@@ -85,7 +90,8 @@ metadata:
   name: shop
   labels: {application: pgregent, cluster-name: shop}
   annotations:
-    pgregent/storage: "storage.size=10Gi,storage.className="
+    pgregent/chart: pgregent
+    pgregent/storage: storage.size=10Gi,storage.className=
 spec:
   replicas: 3
   serviceName: shop-pods
@@ -96,16 +102,16 @@ spec:
     metadata:
       labels: {application: pgregent, cluster-name: shop}
       annotations:
-        # The agent does not watch its file, so a change must restart the pods.
-        pgregent/settings: "dbdeb9e306debbaca5cb1134aeea6d2b35abc794e422d33baa6369e626e99e22"
+        # A change of these settings replaces the pods.
+        pgregent/settings: "0bd2fa4319b1ca0df3527d7d242b31edb6e4e04304943bb09759ecc3fc82885e"
     spec:
       serviceAccountName: pgregent
       # The variables for a Service named etcd or pgbackrest would be read as settings.
       enableServiceLinks: false
-      # Time to stop PostgreSQL in order and to give the leader key away.
-      terminationGracePeriodSeconds: 120
       # OnRootMismatch: else each mount changes the mode of every file, which takes minutes for a large database.
-      securityContext: {runAsUser: 101, runAsGroup: 103, fsGroup: 103, fsGroupChangePolicy: OnRootMismatch}
+      securityContext: {"fsGroup":103,"fsGroupChangePolicy":"OnRootMismatch","runAsGroup":103,"runAsUser":101}
+      # Time to stop PostgreSQL in order and to release the leader key.
+      terminationGracePeriodSeconds: 120
       affinity:
         podAntiAffinity:
           preferredDuringSchedulingIgnoredDuringExecution:
@@ -118,12 +124,10 @@ spec:
       - name: postgres
         image: pgregent
         imagePullPolicy: IfNotPresent
+        securityContext: {"allowPrivilegeEscalation":false,"capabilities":{"drop":["ALL"]},"runAsNonRoot":true,"seccompProfile":{"type":"RuntimeDefault"}}
         args: [/etc/pgregent]
-        securityContext:
-          runAsNonRoot: true
-          allowPrivilegeEscalation: false
-          capabilities: {drop: [ALL]}
-          seccompProfile: {type: RuntimeDefault}
+        # A pod without requests is evicted first, and gets no processor time on a busy node.
+        resources: {"requests":{"cpu":"100m","memory":"256Mi"}}
         ports:
         - {name: postgresql, containerPort: 5432}
         - {name: api, containerPort: 8008}
@@ -134,12 +138,14 @@ spec:
           valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
         - name: PATRONI_KUBERNETES_POD_IP
           valueFrom: {fieldRef: {fieldPath: status.podIP}}
-        # pgregentctl in a pod: without the file it would have two settings of the store, and not the others.
+        # The file can change while a pod exists, and the pod must keep its DCS.
+        - {name: PATRONI_KUBERNETES_USE_ENDPOINTS, value: "true"}
+        # pgregentctl in a pod: without the file it would have some settings of the DCS, and not the others.
         - {name: PATRONICTL_CONFIG_FILE, value: /etc/pgregent}
         # With WAL_S3_BUCKET or WAL_GS_BUCKET: clusters of this name in other namespaces may have the same bucket.
         - {name: WAL_BUCKET_SCOPE_PREFIX, value: "$(PATRONI_KUBERNETES_NAMESPACE)-"}
         - {name: POD_IP, value: "$(PATRONI_KUBERNETES_POD_IP)"}
-        # PostgreSQL gets a self-signed certificate, and pg_hba decides who must use TLS.
+        # PostgreSQL offers TLS, and pg_hba decides who must use it.
         - {name: ALLOW_NOSSL, value: "true"}
         - {name: PATRONI_SUPERUSER_USERNAME, value: postgres}
         - name: PATRONI_SUPERUSER_PASSWORD
@@ -154,6 +160,10 @@ spec:
         - {name: PATRONI_RESTAPI_USERNAME, value: pgregent}
         - name: PATRONI_RESTAPI_PASSWORD
           valueFrom: {secretKeyRef: {name: shop, key: restapi}}
+        # The Services must stop sending new clients before the ports are closed.
+        lifecycle:
+          preStop:
+            exec: {command: [sleep, "2"]}
         # A replica that lags or is being copied is alive, and answers here.
         livenessProbe:
           httpGet: {path: /liveness, port: api}
@@ -161,8 +171,9 @@ spec:
           periodSeconds: 10
           timeoutSeconds: 5
           failureThreshold: 6
+        # A rollout stops the next pod, which may be the leader's, as soon as this one is ready.
         readinessProbe:
-          httpGet: {path: /readiness, port: api}
+          httpGet: {path: "/readiness?failover=true", port: api}
           periodSeconds: 5
           timeoutSeconds: 5
         volumeMounts:

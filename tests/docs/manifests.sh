@@ -6,7 +6,7 @@ chart=$(dirname "$0")/../../docker/kubernetes/chart
 render() { # templates
 	echo '# "make manifests" writes this file from the Helm chart.'
 	"$helm" template shop "$chart" --set existingSecret=shop,serviceAccount.name=pgregent "${@/#/--show-only=templates/}" |
-		sed '1d; /^# Source: /d; /^$/d; /helm.sh\/resource-policy/d' | sed -E 's/"(shop|pgregent)"/\1/g'
+		sed -z 's|  annotations:\n    helm.sh/resource-policy: keep\n||g' | sed '1d; /^# Source: /d; /^$/d' | sed -E 's/"(shop|pgregent)"/\1/g'
 }
 # Several clusters can share this account, so it has the labels of none.
 rbac=$(render rbac.yaml | sed '/^  labels: /d')

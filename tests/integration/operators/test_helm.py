@@ -1,23 +1,19 @@
-"""The Helm chart, with the real Helm, API server and controllers. namespaces/kubelet.py runs the pods."""
+"""What the Helm chart renders and refuses, with the real Helm, API server and controllers. tests/kube runs its pods."""
 import json
 import os
 import pathlib
 import re
 import subprocess
 
-import psycopg2
 import pytest
 import yaml
 
 from features.backup_rig import fetched
-from features.s3_server import SECRETS, S3Server
-from namespaces.kubelet import Kubelet, data_of
 from namespaces.pods import write
 from basics.util import ROOT, wait_until
 
 MANIFESTS = pathlib.Path(ROOT, "docker/kubernetes")
 CHART = str(MANIFESTS / "chart")
-BOOTSTRAP = {"dcs": {"ttl": 20, "loop_wait": 2, "retry_timeout": 8, "synchronous_mode": True}, "initdb": ["data-checksums", "no-sync"]}
 
 
 def helm(home, *words, values=None, kubeconfig=os.devnull):
@@ -45,12 +41,12 @@ def shop(controllers, namespace):
     space = namespace({})
     space.server.change("PATCH", space.path, {"metadata": {"labels": {"pod-security.kubernetes.io/enforce": "restricted"}}},
                         kind="application/merge-patch+json")
-    return Release(Kubelet(space), "shop")
+    return Release(space, "shop")
 
 
 class Release:
-    def __init__(self, kubelet, name):
-        self.kubelet, self.name, self.space, self.server = kubelet, name, kubelet.space, kubelet.space.server
+    def __init__(self, space, name):
+        self.name, self.space, self.server = name, space, space.server
         self.set_path = f"/apis/apps/v1/namespaces/{self.space.name}/statefulsets/{name}"
 
     def helm(self, verb, *words, refusal=None, **values):
@@ -65,56 +61,6 @@ class Release:
     def create_claim(self, name, mode):
         self.create("persistentvolumeclaims", name, spec={"accessModes": [mode], "resources": {"requests": {"storage": "1Gi"}}})
 
-    def passwords(self):
-        return data_of(self.space, "secret", self.name)
-
-    def behind(self, suffix=""):
-        """The pods to which a Service leads. kube-proxy matches the ports by their names."""
-        port, = self.server.change("GET", f"{self.space.path}/services/{self.name}{suffix}", None)["spec"]["ports"]
-        addresses = [address["ip"] for subset in self.space.get(f"endpoints/{self.name}{suffix}").get("subsets", [])
-                     for address in subset.get("addresses", []) if (port["name"], 5432) in [(p["name"], p["port"]) for p in subset["ports"]]]
-        return [pod for pod in self.space.pods if pod.address in addresses]
-
-    def login(self):
-        return {"password": self.passwords()["superuser"], "sslmode": "require"}
-
-    def sql(self, text):
-        leader, = self.behind()
-        leader.wait_sql("SELECT pg_is_in_recovery()", [(False,)], **self.login())
-        return leader.sql(text, **self.login())
-
-    def ctl(self, *words):
-        r = self.kubelet.pods[self.name + "-0"].run("pgregentctl", *words)
-        assert r.returncode == 0, r.stdout + r.stderr
-        return r.stdout
-
-    def settle(self):
-        def settled():
-            found = self.server.change("GET", self.set_path, None)
-            status, count, pods = found["status"], found["spec"]["replicas"], self.behind() + self.behind("-repl")
-            return (status.get("observedGeneration") == found["metadata"]["generation"]
-                    and status.get("updatedReplicas") == status.get("readyReplicas") == len(pods) == len(set(pods)) == count
-                    and len(self.behind()) == 1 and all(pod.ready and not pod.stopping for pod in pods))
-        self.kubelet.wait(settled, "all pods are updated and ready, and each is behind one Service")
-
-    def expect_rows(self, *numbers):
-        self.settle()
-        for pod in self.behind() + self.behind("-repl"):
-            pod.wait_sql("SELECT n FROM t ORDER BY n", [(n,) for n in numbers], **self.login())
-
-    def may_evict(self, pod):
-        eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": pod.name}}
-        allowed = self.server.ask("POST", pod.path + "/eviction?dryRun=All", eviction) is not None
-        return allowed or (False if "disruption budget" in self.server.refusal else None)
-
-    def wait_for_backup(self):
-        self.kubelet.wait(lambda: json.loads(self.behind()[0].metadata("annotations")["status"]).get("backup", {}).get("last"),
-                          "the leader takes a backup")
-
-    def uninstall(self):
-        self.helm("uninstall")
-        self.kubelet.wait(lambda: not self.kubelet.pods, "all pods have stopped")
-
 
 def test_the_plain_manifests_are_those_of_the_chart(work):
     status, text = helm(work, "lint", "--strict", CHART)
@@ -122,6 +68,7 @@ def test_the_plain_manifests_are_those_of_the_chart(work):
     subprocess.run([ROOT + "/tests/docs/manifests.sh", fetched("helm", "helm"), work], check=True, timeout=120)
     for path in MANIFESTS.glob("*.yaml"):
         assert path.read_text() == pathlib.Path(work, path.name).read_text(), "change the chart, and run make manifests"
+    assert pathlib.Path(CHART, "files/alerts.yml").read_text() == pathlib.Path(ROOT, "conf/prometheus/alerts.yml").read_text(), "run make manifests"
 
 
 def test_bad_values_are_refused_by_name(work):
@@ -135,6 +82,11 @@ def test_bad_values_are_refused_by_name(work):
             "backup.repository=/mnt": "/backup/repository.*/mnt.*s3://", "backup.repository=s3://b": "needs backup.s3.endpoint",
             s3: "needs the keys in backup.existingSecret", s3 + ",backup.existingClaim=c": "backup.existingClaim=c: only one",
             "backup.retention=60d": "backup.retention is set, but backups are off", "backup.retention=2months": "/backup/retention.*2months",
+            "dcs=etcd": "/dcs.*configmaps", "podLabels.role=db": "podLabels.role: the members use", "fullnameOverride=1db": 'Override "1db"',
+            "application.name=Web Shop": "/application/name.*Web Shop", "application.name=postgres": "application.name=postgres is reserved",
+            "application.name=web,existingSecret=own": "set application.existingSecret", "application.existingSecret=own": "needs application.name",
+            "postgresql.parameters.a b=1": "a b", "postgresql.parameters.ssl_cert_file=/a": "ssl_cert_file.*tls.existingSecret",
+            "services.pooler.type=NodePort": "services.pooler.type=NodePort .*set podNetwork",
             "backup.s3.secret_key=hidden": "backup.s3.secret_key would be readable",
             "backup.options.repo1-cipher-pass=hidden": "backup.options.repo1-cipher-pass would be readable",
             "backup.bootstrap_from.cipher_pass=hidden": "backup.bootstrap_from.cipher_pass would be readable"}.items():
@@ -174,6 +126,9 @@ def test_what_would_harm_an_existing_cluster_is_refused(shop):
     shop.create_claim("local", "ReadWriteOnce")
     shop.helm("upgrade", CHART, replicas=1, refusal="replicas=1: at least 2 is allowed")
     shop.helm("upgrade", CHART, existingSecret="half", refusal="the Secret half lacks the key replication")
+    shop.helm("upgrade", CHART, tls={"existingSecret": "half"}, refusal="tls.existingSecret=half lacks the key tls.crt")
+    shop.helm("upgrade", CHART, application={"name": "web", "existingSecret": "half"}, refusal="existingSecret=half lacks the key password")
+    shop.helm("upgrade", CHART, fullnameOverride="other", refusal="would replace the cluster shop by an empty one")
     shop.helm("upgrade", CHART, backup={"existingClaim": "local"}, refusal="needs ReadWriteMany")
     shop.helm("upgrade", CHART, backup={"existingClaim": "later", "existingSecret": "half"}, refusal="backup.existingSecret=half lacks")
 
@@ -191,79 +146,18 @@ def test_what_would_harm_an_existing_cluster_is_refused(shop):
     shop.helm("upgrade", CHART, refusal="new passwords would not match")
 
 
-@pytest.mark.root
-def test_failover_upgrade_restore_and_reinstall(shop):
-    values = {"bootstrap": BOOTSTRAP, "podNetwork": "10.9.0.0/16", "pgHba": ["hostssl app app all scram-sha-256"]}
-    shop.helm("install", CHART, **values)
-    shop.settle()
-    passwords, (first,) = shop.passwords(), shop.behind()
-    assert len(set(passwords.values())) == 4 and all(pod.passes("livenessProbe") for pod in shop.kubelet.pods.values())
-    assert first.rest("/config", "PATCH", {"ttl": 99})[0] == 401
-    with pytest.raises(psycopg2.OperationalError, match="no pg_hba.conf entry"):
-        first.sql("SELECT 1", user="other", password="x")
-    with pytest.raises(psycopg2.OperationalError, match="pg_hba.conf rejects connection.*no encryption"):
-        first.sql("SELECT 1", **{**shop.login(), "sslmode": "disable"})
-    # All pods of the test share one host, so no client can come from another address.
-    rules = first.sql("SELECT address, auth_method FROM pg_hba_file_rules WHERE 'postgres' = ANY (user_name) ORDER BY line_number")
-    assert rules == [("samehost", "scram-sha-256"), ("10.9.0.0", "scram-sha-256"), ("all", "reject")]
-    shop.ctl("create-app", "app")
-    shop.kubelet.wait(lambda: shop.space.get("endpoints/shop-sync")["metadata"].get("annotations", {}).get("sync_standby"), "a standby is in /sync")
-    shop.sql("CREATE TABLE t AS SELECT 1 AS n")
-    shop.kubelet.wait(lambda: shop.may_evict(first), "the budget allows one eviction")
-
-    shop.kubelet.lose(first)
-    shop.kubelet.wait(lambda: shop.behind() not in ([], [first]), "the Service leads to a new leader")
-    shop.sql("INSERT INTO t VALUES (2)")
-    shop.kubelet.wait(lambda: shop.may_evict(shop.behind()[0]) is False, "the budget allows no second loss")
-    shop.server.change("DELETE", first.path, None)
-    shop.expect_rows(1, 2)
-
-    before = set(shop.kubelet.pods.values())
-    shop.create_claim("backups", "ReadWriteMany")
-    values["backup"] = {"existingClaim": "backups", "retention": 4, "verify_interval": 0}
-    shop.helm("upgrade", CHART, **values)
-    shop.expect_rows(1, 2)
-    assert shop.passwords() == passwords and not before & set(shop.kubelet.pods.values())
-
-    shop.wait_for_backup()
-    shop.sql("INSERT INTO t VALUES (3)")
-    (target,), = shop.sql("SELECT pg_current_wal_insert_lsn()")
-    shop.sql("DELETE FROM t")
-    shop.ctl("restore", "--to", target, "--force")
-    shop.expect_rows(1, 2, 3)
-    shop.ctl("restore", "--finish", "--force")
-
-    shop.sql("INSERT INTO t VALUES (4)")
-    shop.uninstall()
-    assert not shop.behind() and "optime" in shop.space.get("endpoints/shop")["metadata"]["annotations"]
-    shop.helm("install", CHART, **values)
-    shop.expect_rows(1, 2, 3, 4)
-    assert shop.passwords() == passwords
-
-
-@pytest.mark.root
-def test_a_new_release_from_encrypted_backups_on_s3(shop, work, request):
-    s3 = S3Server(work)
-    request.addfinalizer(s3.stop)
-    s3.start()
-    shop.create("secrets", "keys", stringData={"backup.yml": yaml.safe_dump({"backup": {"s3": SECRETS, "cipher_pass": "it's: $(secret)"}}),
-                                               "ca.crt": pathlib.Path(s3.certificate).read_text()})
-    backup = {"repository": "s3://bucket/pg", "existingSecret": "keys",
-              "s3": {"endpoint": s3.endpoint, "uri_style": "path", "ca_file": "/etc/pgregent/ca.crt"}}
-    shop.helm("install", CHART, replicas=1, bootstrap=BOOTSTRAP, backup=backup)
-    shop.settle()
-    shop.wait_for_backup()
-    assert "cipher: aes-256-cbc" in shop.behind()[0].run("sh", "-c", "pgbackrest --config /run/agent/*/pgbackrest.conf info").stdout
-    shop.sql("CREATE TABLE t AS SELECT 1 AS n")
-    (segment,), = shop.sql("SELECT pg_walfile_name(pg_switch_wal())")
-    shop.behind()[0].wait_sql(f"SELECT last_archived_wal >= '{segment}' FROM pg_stat_archiver", [(True,)])
-    shop.uninstall()
-    # The manual removes the rest by these labels.
-    for kinds, count in (("persistentvolumeclaims", 1), ("secrets", 1), ("serviceaccounts", 1), ("services", None), ("endpoints", None)):
-        labelled = shop.space.get(kinds + "?labelSelector=application=pgregent,cluster-name=shop")["items"]
-        assert len(labelled) == (count or len(shop.space.get(kinds)["items"])), kinds
-
-    copy = Release(shop.kubelet, "copy")
-    copy.helm("install", CHART, replicas=2, bootstrap=BOOTSTRAP, backup={**backup, "bootstrap_from": {"stanza": shop.space.name + "-shop"}})
-    copy.expect_rows(1)
-    assert copy.passwords() != shop.passwords()
+def test_the_alerts_of_a_release_see_only_its_cluster(work):
+    """Two namespaces have a cluster shop. Each has one primary, and that of the other namespace is in maintenance mode."""
+    status, text = helm(work, "template", "shop", CHART, "--namespace=ours", "--set=metrics.enabled=true", "--show-only=templates/metrics.yaml")
+    assert status == 0, text
+    _, rules = filter(None, yaml.safe_load_all(text))
+    series = [{"series": f'{metric}{{namespace="{space}",scope="shop",name="shop-0",job="pgregent"}}', "values": f"{value}x200"}
+              for space, paused in (("ours", 0), ("theirs", 1)) for metric, value in (
+                  ("up", 1), ("patroni_primary", 1), ("patroni_postgres_state", 5), ("patroni_is_paused", paused), ("pgregent_wal_volume_low", 1))]
+    fires = {"exp_labels": {"namespace": "ours", "scope": "shop", "name": "shop-0", "job": "pgregent", "severity": "critical"},
+             "exp_annotations": {"summary": "shop: the WAL volume of shop-0 is nearly full"}}
+    expected = {"PgregentTwoLeaders": [], "PgregentPaused": [], "PgregentWalVolumeLow": [fires]}
+    write(work + "/rules.yml", json.dumps(rules["spec"]))
+    write(work + "/test.yml", json.dumps({"rule_files": ["rules.yml"], "tests": [{"interval": "1m", "input_series": series, "alert_rule_test": [
+        {"eval_time": "3h", "alertname": name, "exp_alerts": alerts} for name, alerts in expected.items()]}]}))
+    subprocess.run(["promtool", "test", "rules", work + "/test.yml"], check=True, timeout=120)

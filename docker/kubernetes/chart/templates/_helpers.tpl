@@ -1,54 +1,107 @@
+{{- /* helm upgrade --reuse-values keeps the values of the installed chart. So no template may rely on a default of values.yaml that an
+earlier chart lacked. */}}
+
+{{/* The name of the cluster, and the beginning of the name of each object. */}}
+{{- define "pgregent.name" -}}
+{{ .Values.fullnameOverride | default (list .Release.Name .Values.nameOverride | compact | join "-") }}
+{{- end }}
+
+{{/* Each of these is empty while its feature is off. */}}
+{{- define "pgregent.pooler" -}}
+{{ if (.Values.pooler).enabled }}on{{ end }}
+{{- end }}
+{{- define "pgregent.configMaps" -}}
+{{ if eq (.Values.dcs | default "") "configmaps" }}on{{ end }}
+{{- end }}
+
+{{/* The kind of the objects that hold the DCS keys. */}}
+{{- define "pgregent.dcsKind" -}}
+{{ if include "pgregent.configMaps" . }}ConfigMap{{ else }}Endpoints{{ end }}
+{{- end }}
+
+{{/* The annotations of one of these objects, as JSON. The arguments are the root and the end of the object's name. The result is kept,
+because Helm prints a warning for each lookup of Endpoints. */}}
+{{- define "pgregent.dcsKeys" -}}
+{{- $root := first . }}
+{{- $name := print (include "pgregent.name" $root) (last .) }}
+{{- if not (hasKey $root (print "keys of " $name)) }}
+  {{- $object := lookup "v1" (include "pgregent.dcsKind" $root) $root.Release.Namespace $name }}
+  {{- $_ := set $root (print "keys of " $name) (dig "metadata" "annotations" dict $object) }}
+{{- end }}
+{{- get $root (print "keys of " $name) | toJson }}
+{{- end }}
+
 {{/* The agents find their pods and keys by these labels, and the selector of a StatefulSet cannot change. */}}
-{{- define "pgregent.labels" -}}
-application: pgregent, cluster-name: {{ quote .Release.Name }}
+{{- define "pgregent.selector" -}}
+application: pgregent, cluster-name: {{ include "pgregent.name" . | quote }}
+{{- /* Members with different DCS would elect two leaders. With this label Kubernetes itself refuses that change. */}}
+{{- if include "pgregent.configMaps" . }}, pgregent/dcs: configmaps{{ end }}
+{{- end }}
+
+{{/* Entries to append to a map in braces. */}}
+{{- define "pgregent.entries" -}}
+{{- range $key, $value := . }}, {{ toJson $key }}: {{ toJson $value }}{{ end }}
+{{- end }}
+
+{{/* The name and labels of an object, and its annotations. The argument has the root, and optionally suffix, name, labels and annotations.
+With kept, helm uninstall leaves the object. With apart, the agents do not take it for a member or for a part of the DCS. */}}
+{{- define "pgregent.metadata" -}}
+{{- $name := include "pgregent.name" .root }}
+{{- $labels := merge dict (.labels | default dict) (.root.Values.commonLabels | default dict) }}
+{{- $annotations := merge dict (.annotations | default dict) (.root.Values.commonAnnotations | default dict) }}
+{{- if .kept }}{{ $_ := set $annotations "helm.sh/resource-policy" "keep" }}{{ end -}}
+metadata:
+  name: {{ .name | default (print $name (.suffix | default "")) | quote }}
+  labels: { {{- if .apart }}pgregent/cluster: {{ quote $name }}{{ else }}{{ include "pgregent.selector" .root }}{{ end }}
+    {{- include "pgregent.entries" $labels -}} }
+  {{- with $annotations }}
+  annotations:
+    {{- toYaml . | nindent 4 }}
+  {{- end }}
 {{- end }}
 
 {{- define "pgregent.account" -}}
-{{ .Values.serviceAccount.name | default .Release.Name | quote }}
+{{ .Values.serviceAccount.name | default (include "pgregent.name" .) }}
+{{- end }}
+
+{{- define "pgregent.secret" -}}
+{{ .Values.existingSecret | default (include "pgregent.name" .) }}
 {{- end }}
 
 {{- define "pgregent.passwords" -}}
 superuser replication rewind restapi
 {{- end }}
 
+{{- define "pgregent.applicationSecret" -}}
+{{ (.Values.application).existingSecret | default (print (include "pgregent.name" .) "-app") }}
+{{- end }}
+
+{{/* The Secret with PostgreSQL's certificate. It is empty if the user gives a certificate in another way, or if the chart may generate no
+Secret. In the second case each pod signs its own certificate. */}}
+{{- define "pgregent.tlsSecret" -}}
+{{- $own := contains "ssl_cert_file" (print (include "pgregent.dcsKeys" (list . "-config")) (toJson .Values.bootstrap)) }}
+{{- range .Values.env }}{{ if hasPrefix "SSL_CERTIFICATE" .name }}{{ $own = true }}{{ end }}{{ end }}
+{{- if (.Values.tls).existingSecret }}{{ .Values.tls.existingSecret }}
+{{- else if not (or $own .Values.existingSecret) }}{{ include "pgregent.name" . }}-tls
+{{- end }}
+{{- end }}
+
 {{- define "pgregent.storage" -}}
 storage.size={{ .Values.storage.size }},storage.className={{ .Values.storage.className | default "" }}
 {{- end }}
 
-{{/* The given annotations, and the one with which helm uninstall leaves an object. */}}
-{{- define "pgregent.kept" -}}
-{{ merge (dict "helm.sh/resource-policy" "keep") (. | default dict) | toJson }}
+{{/* The parameters for the dynamic configuration, as JSON. The image derives shared_buffers from the memory limit, and only the agent's file
+overrides that. */}}
+{{- define "pgregent.parameters" -}}
+{{ omit ((.Values.postgresql).parameters | default dict) "shared_buffers" | toJson }}
 {{- end }}
 
-{{/* The part of the agent's file whose change restarts the pods. The image sets the addresses and bin_dir. */}}
-{{- define "pgregent.settings" -}}
-scope: {{ quote .Release.Name }}
-kubernetes:
-  labels: {application: pgregent}
-  use_endpoints: true
-  ports:
-  - {name: postgresql, port: 5432}
-postgresql:
-  data_dir: /home/postgres/pgdata/data
-  pg_hba:
-  - local all all trust
-  - local replication all trust
-  {{- range ternary (list "all") (list "samehost" .Values.podNetwork) (empty .Values.podNetwork) }}
-  - hostssl replication standby {{ . }} scram-sha-256
-  - hostssl all postgres,standby,rewind {{ . }} scram-sha-256
-  {{- end }}
-  - host all postgres,standby,rewind all reject
-  {{- range .Values.pgHba }}
-  - {{ quote . }}
-  {{- end }}
-{{- with .Values.backup }}
-{{- if or .repository .existingClaim }}
-backup:
-  repository: {{ .repository | default "/home/postgres/backups" | quote }}
-  stanza: {{ .stanza | default (printf "%s-%s" $.Release.Namespace $.Release.Name) | quote }}
-  {{- with omit . "repository" "stanza" "existingClaim" "existingSecret" }}
-  {{- toYaml . | nindent 2 }}
-  {{- end }}
+{{/* Whether the values have parameters, or had some that are still to be removed. */}}
+{{- define "pgregent.appliesParameters" -}}
+{{- $applied := get (include "pgregent.dcsKeys" (list . "-config") | fromJson) "pgregent/parameters" }}
+{{- if or $applied (hasKey (.Values.postgresql | default dict) "parameters") }}on{{ end }}
 {{- end }}
-{{- end }}
+
+{{- define "pgregent.hasJob" -}}
+{{- if and (int .Values.replicas) (or (.Values.application).name (include "pgregent.appliesParameters" .)) }}on{{ end }}
 {{- end }}

@@ -1,11 +1,12 @@
 {{- /* Refusals that values.schema.json cannot express. An object that lookup does not find may be created later, and is not refused. */}}
-{{- $name := .Release.Name }}
+{{- $name := include "pgregent.name" . }}
+{{- $given := ternary "release name" "the name from nameOverride or fullnameOverride" (eq $name .Release.Name) }}
 {{- $namespace := .Release.Namespace }}
 {{- if not (regexMatch "^[a-z][a-z0-9-]{0,51}$" $name) }}
-  {{- fail (printf "release name %q: up to 52 lower-case letters, digits and hyphens are allowed, with a letter first" $name) }}
+  {{- fail (printf "%s %q: up to 52 lower-case letters, digits and hyphens are allowed, with a letter first" $given $name) }}
 {{- end }}
 {{- with regexFind "-(config|failover|sync|repl|pods)$" $name }}
-  {{- fail (printf "release name %q: a cluster %q has a Service of this name; choose one that does not end in %s" $name (trimSuffix . $name) .) }}
+  {{- fail (printf "%s %q: a cluster %q has a Service of this name; choose one that does not end in %s" $given $name (trimSuffix . $name) .) }}
 {{- end }}
 
 {{- range $kind, $service := .Values.services }}
@@ -24,21 +25,56 @@
   {{- end }}
 {{- end }}
 
-{{- with lookup "apps/v1" "StatefulSet" $namespace $name }}
-  {{- if and (int64 $.Values.replicas) (lt (int64 $.Values.replicas) (sub .spec.replicas 1)) }}
-    {{- fail (printf "replicas=%v: at least %d is allowed now. Remove one member at a time, because the leader and its synchronous standby could otherwise stop together" $.Values.replicas (sub .spec.replicas 1)) }}
-  {{- end }}
-  {{- $wanted := include "pgregent.storage" $ }}
-  {{- $present := dig "metadata" "annotations" "pgregent/storage" $wanted . }}
-  {{- if ne $wanted $present }}
-    {{- fail (printf "%s: the StatefulSet has %s, which Kubernetes cannot change. Enlarge each PersistentVolumeClaim, run kubectl delete statefulset %s --cascade=orphan, and upgrade again" $wanted $present $name) }}
-  {{- end }}
-{{- end }}
-
 {{- with $secret := lookup "v1" "Secret" $namespace (.Values.existingSecret | default $name) }}
   {{- range include "pgregent.passwords" $ | splitList " " }}
     {{- if not (dig "data" . "" $secret) }}
       {{- fail (printf "the Secret %s lacks the key %s: set existingSecret to one with the keys %s" $secret.metadata.name . (include "pgregent.passwords" $)) }}
+    {{- end }}
+  {{- end }}
+{{- end }}
+
+{{- range $value := list "commonLabels" "podLabels" }}
+  {{- range $key, $_ := pick (get $.Values $value | default dict) "application" "cluster-name" "role" }}
+    {{- fail (printf "%s.%s: the members use this label themselves, so choose another one" $value $key) }}
+  {{- end }}
+{{- end }}
+
+{{- range $key, $_ := pick ((.Values.postgresql).parameters | default dict) "ssl" "ssl_cert_file" "ssl_key_file" }}
+  {{- fail (printf "postgresql.parameters.%s: the chart sets up TLS itself, so name your certificate in tls.existingSecret" $key) }}
+{{- end }}
+{{- with (.Values.tls).existingSecret }}
+  {{- with $secret := lookup "v1" "Secret" $namespace . }}
+    {{- range list "tls.crt" "tls.key" }}
+      {{- if not (dig "data" . "" $secret) }}
+        {{- fail (printf "tls.existingSecret=%s lacks the key %s" $secret.metadata.name .) }}
+      {{- end }}
+    {{- end }}
+  {{- end }}
+{{- end }}
+
+{{- if and .Values.existingSecret (include "pgregent.pooler" .) }}
+  {{- with lookup "v1" "Secret" $namespace .Values.existingSecret }}
+    {{- if not (dig "data" "pooler" "" .) }}
+      {{- fail (printf "pooler.enabled needs the key pooler in existingSecret=%s: add a new password" .metadata.name) }}
+    {{- end }}
+  {{- end }}
+{{- end }}
+
+{{- with .Values.application }}
+  {{- if or (has .name (list "postgres" "standby" "rewind" "pgbouncer" "template0" "template1" "public")) (regexMatch "^(pg|pgregent)_" (.name | default "")) }}
+    {{- fail (printf "application.name=%s is reserved for PostgreSQL or the members: choose another name" .name) }}
+  {{- end }}
+  {{- if and .name $.Values.existingSecret (not .existingSecret) }}
+    {{- fail (printf "application.name=%s: with existingSecret the chart generates no password, so set application.existingSecret to a Secret with the key password" .name) }}
+  {{- end }}
+  {{- if .existingSecret }}
+    {{- if not .name }}
+      {{- fail (printf "application.existingSecret=%s needs application.name" .existingSecret) }}
+    {{- end }}
+    {{- with lookup "v1" "Secret" $namespace .existingSecret }}
+      {{- if not (dig "data" "password" "" .) }}
+        {{- fail (printf "application.existingSecret=%s lacks the key password" .metadata.name) }}
+      {{- end }}
     {{- end }}
   {{- end }}
 {{- end }}

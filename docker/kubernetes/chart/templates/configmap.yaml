@@ -1,10 +1,6 @@
 apiVersion: v1
 kind: ConfigMap
-metadata:
-  name: {{ .Release.Name }}-file
-  labels: { {{- include "pgregent.labels" . -}} }
+{{ include "pgregent.metadata" (dict "root" . "suffix" "-file" "apart" (include "pgregent.configMaps" .)) }}
 data:
   pgregent.yml: |
-    {{- include "pgregent.settings" . | nindent 4 }}
-    bootstrap:
-      {{- toYaml .Values.bootstrap | nindent 6 }}
+    {{- include "pgregent.file" . | nindent 4 }}

@@ -1,9 +1,7 @@
 apiVersion: policy/v1
 kind: PodDisruptionBudget
-metadata:
-  name: {{ quote .Release.Name }}
-  labels: { {{- include "pgregent.labels" . -}} }
+{{ include "pgregent.metadata" (dict "root" .) }}
 spec:
   maxUnavailable: 1
   selector:
-    matchLabels: { {{- include "pgregent.labels" . -}} }
+    matchLabels: { {{- include "pgregent.selector" . -}} }

@@ -1,37 +1,45 @@
+# Do not delete this Service. With Endpoints as the DCS, the leader key and the leader's last LSN would be deleted too.
 apiVersion: v1
 kind: Service
-metadata:
-  name: {{ quote .Release.Name }}
-  labels: { {{- include "pgregent.labels" . -}} }
-  # Deleting this Service would also delete the leader key and the leader's last LSN, which are in its Endpoints.
-  annotations: {{ include "pgregent.kept" .Values.services.write.annotations }}
+{{ include "pgregent.metadata" (dict "root" . "annotations" .Values.services.write.annotations "kept" true) }}
 spec:
   type: {{ .Values.services.write.type }}
+  {{- if include "pgregent.configMaps" . }}
+  selector: { {{- include "pgregent.selector" . }}, role: primary}
+  {{- else }}
   # No selector: the leader writes the address.
+  {{- end }}
   ports:
   - {name: postgresql, port: 5432, targetPort: 5432}
 ---
 apiVersion: v1
 kind: Service
-metadata:
-  name: {{ .Release.Name }}-repl
-  labels: { {{- include "pgregent.labels" . -}} }
-  {{- with .Values.services.read.annotations }}
-  annotations: {{ toJson . }}
-  {{- end }}
+{{ include "pgregent.metadata" (dict "root" . "suffix" "-repl" "annotations" .Values.services.read.annotations) }}
 spec:
   type: {{ .Values.services.read.type }}
-  selector: { {{- include "pgregent.labels" . }}, role: replica}
+  selector: { {{- include "pgregent.selector" . }}, role: replica}
   ports:
   - {name: postgresql, port: 5432, targetPort: 5432}
 ---
+# This gives each pod a name: {{ include "pgregent.name" . }}-0.{{ include "pgregent.name" . }}-pods
 apiVersion: v1
 kind: Service
-metadata:
-  # Names of the single pods: {{ .Release.Name }}-0.{{ .Release.Name }}-pods
-  name: {{ .Release.Name }}-pods
-  labels: { {{- include "pgregent.labels" . -}} }
+{{ include "pgregent.metadata" (dict "root" . "suffix" "-pods") }}
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
-  selector: { {{- include "pgregent.labels" . -}} }
+  selector: { {{- include "pgregent.selector" . -}} }
+{{- if include "pgregent.pooler" . }}
+---
+# The pooler of every member leads to the leader, and holds its clients during a switchover.
+apiVersion: v1
+kind: Service
+{{ include "pgregent.metadata" (dict "root" . "suffix" "-pooler" "annotations" (.Values.services.pooler).annotations) }}
+spec:
+  type: {{ (.Values.services.pooler).type | default "ClusterIP" }}
+  selector: { {{- include "pgregent.selector" . -}} }
+  # By the names of the ports, a pod that has no pooler yet is left out.
+  ports:
+  - {name: write, port: 6432, targetPort: pooler}
+  - {name: read, port: 6433, targetPort: pooler-read}
+{{- end }}

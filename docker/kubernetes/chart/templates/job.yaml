@@ -1,0 +1,53 @@
+{{- if include "pgregent.hasJob" . }}
+{{- $name := include "pgregent.name" . }}
+{{- $hook := dict "helm.sh/hook" "post-install,post-upgrade,post-rollback" "helm.sh/hook-output-log-policy" "hook-failed" }}
+{{- $_ := set $hook "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" -}}
+apiVersion: v1
+kind: ConfigMap
+{{ include "pgregent.metadata" (dict "root" . "suffix" "-apply" "apart" true) }}
+data:
+  apply.sh: {{ .Files.Get "files/apply.sh" | toJson }}
+  {{- if include "pgregent.appliesParameters" . }}
+  parameters.json: {{ printf `{"postgresql": {"parameters": %s}}` (include "pgregent.parameters" .) | toJson }}
+  names: {{ include "pgregent.parameters" . | fromJson | keys | sortAlpha | join " " | quote }}
+  {{- end }}
+---
+apiVersion: batch/v1
+kind: Job
+{{ include "pgregent.metadata" (dict "root" . "suffix" "-apply" "apart" true "annotations" $hook) }}
+spec:
+  backoffLimit: 0
+  # helm uninstall leaves a Job that has failed.
+  ttlSecondsAfterFinished: 86400
+  template:
+    metadata:
+      {{- $labels := merge dict (.Values.podLabels | default dict) (.Values.commonLabels | default dict) }}
+      labels: {pgregent/cluster: {{ quote $name }}{{ include "pgregent.entries" $labels }}}
+      {{- with .Values.podAnnotations }}
+      annotations: {{ toJson . }}
+      {{- end }}
+    spec:
+      {{- include "pgregent.podSpec" . | nindent 6 }}
+      restartPolicy: Never
+      containers:
+      - name: apply
+        {{- include "pgregent.container" . | nindent 8 }}
+        command: [bash, /etc/apply/apply.sh]
+        args: [{{ quote $name }}, {{ .Values.dcs | default "endpoints" }}, {{ quote .Values.replicas }}, {{ (.Values.application).name | default "" | quote }}]
+        resources: {requests: {cpu: 50m, memory: 64Mi}, limits: {cpu: "1", memory: 256Mi}}
+        env:
+        {{- include "pgregent.env" . | nindent 8 }}
+        volumeMounts:
+        - {name: file, mountPath: /etc/pgregent}
+        - {name: apply, mountPath: /etc/apply}
+      volumes:
+      {{- include "pgregent.files" . | nindent 6 }}
+      - name: apply
+        projected:
+          defaultMode: 288
+          sources:
+          - configMap: {name: {{ $name }}-apply}
+          {{- if (.Values.application).name }}
+          - secret: {name: {{ include "pgregent.applicationSecret" . | quote }}, items: [{key: password, path: password}]}
+          {{- end }}
+{{- end }}
