@@ -169,7 +169,8 @@ docs: $(PAGE_PROGRAMS) ## rewrite the pages of the manual that are generated fro
 	@set -e; for p in $(PAGE_PROGRAMS); do name=$${p##*/}; $$p >docs/reference/$${name%_page}.md; done
 
 .PHONY: manifests
-manifests: $(DEBS)/helm.ready ## rewrite the plain manifests of docker/kubernetes from the Helm chart
+manifests: $(DEBS)/helm.ready ## rewrite the plain manifests of docker/kubernetes from the Helm chart, and the chart's copy of the alerts
+	@cp conf/prometheus/alerts.yml docker/kubernetes/chart/files/
 	@tests/docs/manifests.sh $(DEBS)/helm/helm docker/kubernetes
 
 .PHONY: deps-install integration-released test unit unit-run unit-bins integration-bins integration-debs integration-versions sim-bin sim sim-run sim-long sim-nightly sim-mutations integration fuzz lint deps docs
@@ -322,6 +323,17 @@ docker-test: ## the image and the compose cluster
 docker-quick:
 	@tests/docker/run-quick.sh
 .PHONY: docker-test docker-quick
+
+# The Helm chart, on a Kubernetes of the test's own. A given PGREGENT_BUILD is used as it is.
+kube-needs: deps-install
+	@tests/deps-install.sh containerd runc containernetworking-plugins iptables jq
+	@$(MAKE) --no-print-directory SAN=0 $(if $(PGREGENT_BUILD),,all) $(patsubst %,$(DEBS)/%.ready,kube kube-node helm extrausers seaweedfs) \
+		build/released/0e334254.ready build/module/$(INSTALLED_PG)/pgregent_commits.so
+kube-test: kube-needs ## the Helm chart on a real Kubernetes of one node; as root
+	@K="$(K)" tests/kube/run.sh
+bench-kube: kube-needs ## time without writes when the leader's pod is deleted, and in a rollout; as root; RUNS=5
+	@tests/kube/run.sh tests/bench/pod_handover.py $(RUNS)
+.PHONY: kube-needs kube-test bench-kube
 
 # The files in conf/ for monitoring and balancers, with the real programs.
 observe-test: deps-install build/grafana.ready ## conf/ with the real Prometheus, HAProxy, PgBouncer and keepalived

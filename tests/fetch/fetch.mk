@@ -47,6 +47,15 @@ integration-debs-full: $(DEBS)/helm.ready
 $(DEBS)/helm.ready: tests/fetch/conda-helm.sh
 	@tests/fetch/conda-helm.sh $(DEBS)/helm
 	@[ -e $(DEBS)/helm.unavailable ] || touch $@
+$(DEBS)/kube-node.ready: tests/fetch/conda-kube-node.sh
+	@tests/fetch/conda-kube-node.sh $(DEBS)/kube-node
+	@[ -e $(DEBS)/kube-node.unavailable ] || touch $@
+# With this library the image runs as a user that it does not know.
+$(DEBS)/extrausers.ready:
+	@mkdir -p $(DEBS)
+	@tests/fetch/unpack-deb.sh $(call SUITE_OF_PG,) $(DEBS)/extrausers libnss-extrausers >$(DEBS)/extrausers.log 2>&1 || \
+		{ tail -n 20 $(DEBS)/extrausers.log >&2; exit 1; }
+	@touch $@
 # A pgBackRest that knows PostgreSQL 17, and an S3 server.
 integration-debs-full: $(DEBS)/pgbackrest.ready $(DEBS)/pgbackrest-newest.ready $(DEBS)/seaweedfs.ready
 $(DEBS)/seaweedfs.ready: tests/fetch/conda-seaweedfs.sh

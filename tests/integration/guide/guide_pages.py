@@ -7,7 +7,8 @@ import re
 from basics.util import ROOT
 
 DOCS = pathlib.Path(ROOT, "docs")
-COMMAND = re.compile(r"(node[123]|all|app|other)# (.*)")
+# The page of the Helm chart has the prompt of the reader's own machine.
+COMMAND = re.compile(r"(node[123]|all|app|other|\$)(?:#|(?<=\$)) (.*)")
 NOTE = re.compile(r"<!-- (\w+): (.*) -->")
 # What follows one of these prompts in an output was typed by the reader.
 PROMPT = r"(?:^\w+[=(-][#>] |\[y/N\]: )"
