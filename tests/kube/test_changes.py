@@ -41,7 +41,7 @@ def test_a_rollout_has_at_most_two_switchovers_and_no_error_through_the_pooler(s
     assert bool(shop.space.get("endpoints", "shop-config")) == (dcs == "endpoints")
     other = "configmaps" if dcs == "endpoints" else "endpoints"
     shop.helm("upgrade", dcs=other, refusal=f"cannot move them. Set dcs={dcs}")
-    applied = shop.space.kubectl("apply", "--dry-run=server", "-f", "-", check=False,
+    applied = shop.space.kubectl("replace", "--dry-run=server", "-f", "-", check=False,
                                  stdin=shop.helm("template", "--show-only=templates/statefulset.yaml", dcs=other))
     assert "Forbidden" in applied.stderr or "immutable" in applied.stderr, applied.stderr
 
@@ -60,6 +60,12 @@ def test_scaling_leaves_no_warning(shop):
             shop.await_healthy()
             ledger.check(f"{replicas} members")
     wait_until(lambda: shop.sql("SELECT count(*) FROM pg_replication_slots") == "1", BOUND, "the slots of the removed members are dropped", 2)
+    # The pod that returns needs WAL that no slot has kept.
+    for _ in range(3):
+        shop.sql("INSERT INTO ledger SELECT min(n) - 1 FROM ledger; SELECT pg_switch_wal(); CHECKPOINT")
+    shop.upgrade(replicas=3)
+    shop.await_healthy()
+    ledger.check("three members again")
 
 
 @pytest.mark.parametrize("replicas", [2, 3])

@@ -97,6 +97,15 @@ def test_bad_values_are_refused_by_name(work):
         assert status != 0 and f'release name "{name}"' in text, text
 
 
+@pytest.mark.parametrize("values", [
+    {"env": [{"name": "SSL_CERTIFICATE", "value": "text"}]}, {"existingSecret": "own"},
+    {"bootstrap": {"dcs": {"postgresql": {"parameters": {"ssl_cert_file": "/etc/pgregent/own.crt"}}}}}])
+def test_the_certificate_of_an_existing_release_is_not_replaced(work, values):
+    assert "shop-tls" in helm(work, "template", "shop", CHART)[1]
+    status, text = helm(work, "template", "shop", CHART, values=values)
+    assert status == 0 and "shop-tls" not in text, text
+
+
 @pytest.mark.root
 def test_values_reach_the_objects(shop):
     as_given = {"imagePullSecrets": [{"name": "pull"}], "nodeSelector": {"kubernetes.io/arch": "arm64"}, "tolerations": [{"operator": "Exists"}]}
