@@ -15,7 +15,7 @@ SAN      ?= 0
 ifeq ($(COVERAGE),1)
 B        := build/coverage
 OPT      := -O0 --coverage
-LINKOPT  := --coverage -I. -Wl,--wrap=epoll_wait tests/run/coverage_flush.c
+LINKOPT  := --coverage -I. -Wl,--wrap=epoll_wait,--wrap=_exit tests/run/coverage_flush.c
 else ifeq ($(LIBFUZZER),1)
 # Set by `make fuzz` (tests/fuzz/fuzz.mk). Warnings are left to gcc, for which WARN is written.
 B        := build/fuzz
