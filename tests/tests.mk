@@ -28,6 +28,7 @@ $(eval $(call step_test,test_expiry,$(BACKUP_A)))
 $(eval $(call step_test,test_archive_timelines,$(BACKUP_A)))
 $(eval $(call step_test,test_upgrade_dirs,$(PGUP_A)))
 $(B)/tests/unit/test_coordinator: private LDFLAGS += $(addprefix -Wl$(comma)--wrap=,ask_etcd ask_all)
+$(B)/tests/unit/test_failed_rewind: private LDFLAGS += $(addprefix -Wl$(comma)--wrap=,co_files co_sql seq_divergence_check_step seq_rewind_space_step seq_rewind_run_step)
 
 # CITUS=1: the tests of Citus use the installed extension instead of its double.
 ifdef CITUS
