@@ -32,6 +32,7 @@ data:
         failsafe_mode: true
         loop_wait: 10
         postgresql:
+          reinit_broken_replica: true
           use_pg_rewind: true
         retry_timeout: 10
         synchronous_mode: quorum

@@ -60,11 +60,12 @@ def test_scaling_leaves_no_warning(shop):
             shop.await_healthy()
             ledger.check(f"{replicas} members")
     wait_until(lambda: shop.sql("SELECT count(*) FROM pg_replication_slots") == "1", BOUND, "the slots of the removed members are dropped", 2)
-    # The pod that returns needs WAL that no slot has kept.
-    for _ in range(3):
+    # The pod that returns needs WAL that no slot has kept. wal_keep_size is eight segments.
+    for _ in range(12):
         shop.sql("INSERT INTO ledger SELECT min(n) - 1 FROM ledger; SELECT pg_switch_wal(); CHECKPOINT")
     shop.upgrade(replicas=3)
     shop.await_healthy()
+    assert "has already been removed" in shop.space.kubectl("logs", "shop-2").stdout
     ledger.check("three members again")
 
 

@@ -61,6 +61,8 @@ bootstrap:
     failsafe_mode: true
     postgresql:
       use_pg_rewind: true
+      # A replica whose WAL is gone, as after scaling down and up again, is cloned again.
+      reinit_broken_replica: true
   initdb:
   - encoding: UTF8
   - data-checksums
