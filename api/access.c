@@ -74,9 +74,10 @@ void access_check(struct request *r)
 		.tls = r->listener->tls };
 	/* This comes first, so that another site cannot make the browser ask for the login. */
 	if (cross_site(&a->settings, &site)) {
-		r->refused = (struct auth_answer){ .status = 403,
-			.text = "cross-site request refused: to allow an origin, name it in "
-				"restapi.http_extra_headers as Access-Control-Allow-Origin" };
+		r->refused = (struct auth_answer){
+			.status = 403,
+			.text = "cross-site request refused: to allow an origin, name it in restapi.http_extra_headers as Access-Control-Allow-Origin"
+		};
 		return;
 	}
 	/* A client that only reads is still taken for a member while the DCS is down. */

@@ -40,8 +40,7 @@ enum err_code logins_add_link(struct logins *all, int64_t duration_ms, int64_t n
 		return ERR_OK;
 	}
 	return err_set(err, ERR_LIMIT, 0,
-		"%d login links and sessions are valid, which is the limit; "
-		"pgregentctl ui --logout ends them",
+		"%d login links and sessions are valid, which is the limit; pgregentctl ui --logout ends them",
 		LOGINS_MAX);
 }
 

@@ -35,8 +35,9 @@ gnutls_certificate_credentials_t tls_session_monitoring_new(const struct http_tl
 	}
 	if (rc >= 0)
 		return cred;
-	log_error("could not load " MONITORING_FILE ".crt and its key from raft.data_dir, so "
-		  "monitoring cannot verify this member: %s",
+	log_error(
+		"could not load " MONITORING_FILE
+		".crt and its key from raft.data_dir, so monitoring cannot verify this member: %s",
 		gnutls_strerror(rc));
 	if (cred != NULL)
 		gnutls_certificate_free_credentials(cred);

@@ -38,17 +38,16 @@ static const struct {
 		  "The leader cannot be stopped alone: switch over first. The agents keep running, "
 		  "and\n"
 		  "PostgreSQL stays down until `start`, also after a reboot." },
-	{ "start", "Without member names, starts a stopped cluster, and its former leader leads "
-		   "again.\n"
-		   "Members that were stopped by name are started by name." },
+	{ "start",
+		"Without member names, starts a stopped cluster, and its former leader leads again.\n"
+		"Members that were stopped by name are started by name." },
 	{ "switchover",
 		"A planned change of the leader: no acknowledged commit is lost. Prompts for the\n"
 		"candidate and the time unless --force is given. Without a leader, use "
 		"`failover`.\n"
 		"A candidate that lacks a logical slot is refused, even with --force." },
 	{ "failover",
-		"Promotes a replica when the cluster has no leader, or when the replica would not "
-		"be\n"
+		"Promotes a replica when the cluster has no leader, or when the replica would not be\n"
 		"chosen automatically. Commits that the candidate has not received are lost." },
 	{ "pg-upgrade",
 		"--to checks all members, asks, and upgrades the cluster with pg_upgrade --link.\n"
@@ -80,9 +79,9 @@ static const struct {
 		 "  why MEMBER          why that member does not stream or was not promoted\n"
 		 "  why X45             the meaning of rule=X45 in the log\n"
 		 "  why not_streaming   the meaning of a condition or an event" },
-	{ "status", "The exit status is 0 for OK, 1 for WARNING, 2 for CRITICAL, and 3 if the "
-		    "status is\n"
-		    "unknown. Without the DCS, the members' own reports are shown." },
+	{ "status",
+		"The exit status is 0 for OK, 1 for WARNING, 2 for CRITICAL, and 3 if the status is\n"
+		"unknown. Without the DCS, the members' own reports are shown." },
 	{ "events",
 		"Each member keeps its last few hundred events. They outlast a reboot only on a\n"
 		"node with an embedded etcd, as in a cluster of `pgregent init`." },
@@ -95,8 +94,7 @@ static const struct {
 		    "Passwords are masked, but PostgreSQL's log can hold query text and data:\n"
 		    "read the archive before you send it." },
 	{ "ui", "The link works once, within 5 minutes, and only for the page of this node. The\n"
-		"login allows what the page's buttons do, and does not replace "
-		"restapi.allowlist." },
+		"login allows what the page's buttons do, and does not replace restapi.allowlist." },
 	{ "generate",
 		"  prometheus   prometheus.yml, with the present members as targets\n"
 		"  alerts       pgregent-alerts.yml, the alerting rules that it names\n"

@@ -38,8 +38,8 @@ static struct background_output *place(struct background *b)
 	}
 	struct background_output *oldest = &b->out[b->next];
 	b->next = (b->next + 1) % BACKGROUND_MAX;
-	log_warning("%s: no longer logging the output of its background processes: %d newer "
-		    "commands have some",
+	log_warning(
+		"%s: no longer logging the output of its background processes: %d newer commands have some",
 		oldest->name, BACKGROUND_MAX);
 	fd_close(&oldest->fd);
 	return oldest;

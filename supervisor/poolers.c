@@ -214,8 +214,8 @@ void poolers_tick(struct sup *s, int64_t now_ms)
 		if (process->paused_until_ms == 0 || now_ms < process->paused_until_ms)
 			continue;
 		send_signal(process, POOLER_SIGNAL_RESUME);
-		log_warning("the pause of PgBouncer has reached its deadline: resuming it pool=%s "
-			    "late_ms=%lld",
+		log_warning(
+			"the pause of PgBouncer has reached its deadline: resuming it pool=%s late_ms=%lld",
 			pool_name(kind), (long long)(now_ms - process->paused_until_ms));
 		process->paused_until_ms = 0;
 		process->overdue_pauses++;

@@ -24,7 +24,7 @@ void standstill_end(int64_t begun_ms)
 {
 	if (kill(-1, SIGCONT) < 0 && errno != ESRCH)
 		log_error("could not resume the processes of this container: %s", strerror(errno));
-	log_warning("container resumed after the leader lease expired; its processes were held for "
-		    "the fencing check ms=%lld",
+	log_warning(
+		"container resumed after the leader lease expired; its processes were held for the fencing check ms=%lld",
 		(long long)(clock_boot_ms() - begun_ms));
 }

@@ -98,8 +98,7 @@ static void wait_step(struct co *co)
 			report_wait(s, PQgetvalue(co->res, 0, 0));
 			if (clock_boot_ms() >= s->began_ms + WAIT_MS) {
 				log_warning(
-					"a transaction is still open after %d s, and the shutdown "
-					"ends it",
+					"a transaction is still open after %d s, and the shutdown ends it",
 					WAIT_MS / 1000);
 				CO_RETURN(co, true, "late");
 			}

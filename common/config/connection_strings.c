@@ -12,11 +12,9 @@
 #define ONE_HOST_NOTE "This driver takes one host, so it needs a virtual IP or a balancer's name."
 /* No URL can set the times of tcpKeepAlive, and socketTimeout would end a long migration. */
 #define JDBC_DIRECT_NOTE                                                                           \
-	"Without --timeout, the string direct has no socketTimeout, and waits two hours for a "    \
-	"lost machine."
+	"Without --timeout, the string direct has no socketTimeout, and waits two hours for a lost machine."
 #define JDBC_SYSCTL_NOTE                                                                           \
-	"To make that 65 s, run this on the client's machine: "                                    \
-	"sysctl -w net.ipv4.tcp_keepalive_time=20 net.ipv4.tcp_keepalive_intvl=5"
+	"To make that 65 s, run this on the client's machine: sysctl -w net.ipv4.tcp_keepalive_time=20 net.ipv4.tcp_keepalive_intvl=5"
 
 static const struct driver {
 	const char *name;
@@ -27,67 +25,51 @@ static const struct driver {
 	const char *of_machines; /* ends the note, unless the strings name Services */
 } drivers[] = {
 	{ "libpq", connection_for_libpq, true,
-		"For psql, psycopg and other drivers on libpq 12 or later; prefer-standby needs "
-		"14. "
-		"Statements may take any time. tcp_user_timeout (in milliseconds) ends the wait "
-		"for "
-		"a lost machine, and also a COPY of which the server reads nothing for so long.",
+		"For psql, psycopg and other drivers on libpq 12 or later; prefer-standby needs 14. "
+		"Statements may take any time. tcp_user_timeout (in milliseconds) ends the wait for a lost machine, and also a COPY of which the server reads nothing for so long.",
 		FINDS_LEADER, NULL },
 	{ "jdbc", connection_for_jdbc, true,
-		"socketTimeout (in seconds) ends the wait for a lost machine, and also a statement "
-		"that returns nothing for so long. With TLS the error can take twice as "
-		"long. " JDBC_DIRECT_NOTE,
+		"socketTimeout (in seconds) ends the wait for a lost machine, and also a statement that returns nothing for so long. "
+		"With TLS the error can take twice as long. " JDBC_DIRECT_NOTE,
 		FINDS_LEADER, JDBC_SYSCTL_NOTE },
 	{ "pgx", connection_for_pgx, true,
-		"For version 5. The string has no limit: give each query a context with a "
-		"deadline, "
-		"or it can wait for a lost machine for minutes. Connect without a deadline.",
+		"For version 5. The string has no limit: give each query a context with a deadline, or it can wait for a lost machine for minutes. "
+		"Connect without a deadline.",
 		FINDS_LEADER, NULL },
 	{ "npgsql", connection_for_npgsql, false,
-		"Command Timeout (in seconds) ends the wait for a lost machine, and also a "
-		"statement "
-		"that takes so long. Before Npgsql 10, NpgsqlDataSourceBuilder refuses a string "
-		"with Target Session Attributes: use --driver npgsql-datasource.",
+		"Command Timeout (in seconds) ends the wait for a lost machine, and also a statement that takes so long. "
+		"Before Npgsql 10, NpgsqlDataSourceBuilder refuses a string with Target Session Attributes: use --driver npgsql-datasource.",
 		FINDS_LEADER, NULL },
 	{ "node-postgres", connection_for_node, true,
-		"query_timeout (in milliseconds) ends the wait for a lost machine, and also for a "
-		"statement that takes so long; discard a client after that error. Also set the "
-		"options connectionTimeoutMillis: 2000, keepAlive: true and "
-		"keepAliveInitialDelayMillis: 55000; without the last two, direct can wait for "
-		"ever. Put the password into PGPASSWORD or into the string.",
+		"query_timeout (in milliseconds) ends the wait for a lost machine, and also for a statement that takes so long; discard a client after that error. "
+		"Also set the options connectionTimeoutMillis: 2000, keepAlive: true and keepAliveInitialDelayMillis: 55000; without the last two, direct can wait for ever. "
+		"Put the password into PGPASSWORD or into the string.",
 		TAKES_ONE_HOST, ONE_HOST_NOTE " " SESSION_NOTE },
 	{ "psycopg", connection_for_psycopg, true,
 		"For psycopg 3. Give a ConnectionPool the same options as kwargs.", FINDS_LEADER,
 		NULL },
 	{ "asyncpg", connection_for_asyncpg, true,
-		"Import asyncio, socket and asyncpg. init turns keepalives on. asyncpg.connect() "
-		"takes the same arguments, without min_size; await init on its result. "
-		"command_timeout (in seconds) ends the wait for a lost machine, and also a "
-		"statement that takes so long. A string with target_session_attrs needs asyncpg "
-		"0.28.",
+		"Import asyncio, socket and asyncpg. init turns keepalives on. asyncpg.connect() takes the same arguments, without min_size; await init on its result. command_timeout (in seconds) ends the wait for a lost machine, and also a statement that takes so long. "
+		"A string with target_session_attrs needs asyncpg 0.28.",
 		TAKES_ANY_OF_LIST, SESSION_NOTE },
 	{ "sqlalchemy", connection_for_sqlalchemy, true,
-		"For create_engine(URL, pool_pre_ping=True). Give Alembic the string direct; in "
-		"alembic.ini, write each % twice. With postgresql+psycopg, also pass "
-		"connect_args={\"prepare_threshold\": None}.",
+		"For create_engine(URL, pool_pre_ping=True). Give Alembic the string direct; in alembic.ini, write each % twice. "
+		"With postgresql+psycopg, also pass connect_args={\"prepare_threshold\": None}.",
 		FINDS_LEADER, NULL },
 	{ "django", connection_for_django, true,
-		"An entry of DATABASES in settings.py. Run manage.py migrate with the entry "
-		"direct.",
+		"An entry of DATABASES in settings.py. Run manage.py migrate with the entry direct.",
 		FINDS_LEADER, NULL },
 	{ "rails", connection_for_rails, true,
-		"For DATABASE_URL. Run db:migrate with the string direct. With PgBouncer before "
-		"1.20, run this once as the application's role, or Rails reads intervals as nil: "
-		"ALTER ROLE CURRENT_USER SET intervalstyle = iso_8601",
+		"For DATABASE_URL. Run db:migrate with the string direct. "
+		"With PgBouncer before 1.20, run this once as the application's role, or Rails reads intervals as nil: ALTER ROLE CURRENT_USER SET intervalstyle = iso_8601",
 		FINDS_LEADER, NULL },
 	{ "hikaricp", connection_for_jdbc, true,
-		"For jdbcUrl, or spring.datasource.url. Give Flyway or Liquibase the string "
-		"direct. socketTimeout (in seconds) ends the wait for a lost machine, and also a "
-		"statement that returns nothing for so long. " JDBC_DIRECT_NOTE,
+		"For jdbcUrl, or spring.datasource.url. "
+		"Give Flyway or Liquibase the string direct. socketTimeout (in seconds) ends the wait for a lost machine, and also a statement that returns nothing for so long. " JDBC_DIRECT_NOTE,
 		FINDS_LEADER, JDBC_SYSCTL_NOTE },
 	{ "npgsql-datasource", connection_for_npgsql_datasource, false,
-		"An NpgsqlDataSource, for Npgsql 7 and later. Command Timeout (in seconds) ends "
-		"the wait for a lost machine, and also a statement that takes so long.",
+		"An NpgsqlDataSource, for Npgsql 7 and later. "
+		"Command Timeout (in seconds) ends the wait for a lost machine, and also a statement that takes so long.",
 		FINDS_LEADER, NULL },
 };
 

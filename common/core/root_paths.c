@@ -108,8 +108,7 @@ static void note_refusal(const char *path, const char *cause, bool is_new)
 		access(is_new ? dirname(copy) : path, is_new ? W_OK : R_OK) == 0 || errno != EACCES)
 		return;
 	snprintf(hint, sizeof(hint),
-		"\nRoot uses %.*s with the rights of the user %s, because that user can change "
-		"%.*s. "
+		"\nRoot uses %.*s with the rights of the user %s, because that user can change %.*s. "
 		"Choose a place of root's own, or give the file to that user.",
 		LIMIT_PATH, path, root_user_name(), LIMIT_PATH,
 		str_eq(cause, ".") ? "the working directory" : cause);

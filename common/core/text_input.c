@@ -28,8 +28,7 @@ static enum err_code from_utf16(
 {
 	if (len % 2 != 0)
 		return err_set(err, ERR_PARSE, 0,
-			"the file is cut off in the middle of a character of UTF-16: save it as "
-			"UTF-8");
+			"the file is cut off in the middle of a character of UTF-16: save it as UTF-8");
 	for (size_t i = 0; i < len; i += 2) {
 		uint32_t c = big ? (uint32_t)s[i] << 8 | s[i + 1] : (uint32_t)s[i + 1] << 8 | s[i];
 		if (c >= 0xd800 && c < 0xdc00 && i + 3 < len) {

@@ -109,8 +109,7 @@ static void tell_former(struct dcs_task *t, enum dcs_outcome outcome)
 {
 	char text[160];
 	(void)snprintf(text, sizeof(text),
-		"%s was restored or wiped: the previous leader may remain primary until its lease "
-		"expires",
+		"%s was restored or wiped: the previous leader may remain primary until its lease expires",
 		t->l->transport->word);
 	task_finish(t, outcome, text, NULL);
 }
@@ -221,8 +220,7 @@ static void on_compare_failed(struct dcs_task *t, const struct dcs_said *said)
 	/* A key that an earlier attempt of this very request has changed fails the compare, too. */
 	if (said->before && t->op.kind != DCS_RENEW && !t->looking)
 		task_finish(t, DCS_UNKNOWN,
-			"compare-and-swap failed, perhaps because an earlier attempt without a "
-			"response succeeded",
+			"compare-and-swap failed, perhaps because an earlier attempt without a response succeeded",
 			NULL);
 	else
 		task_finish(t, DCS_CONFLICT, "compare-and-swap failed", NULL);

@@ -19,9 +19,9 @@
 #define STORES_NEXT_WORD(name, port) ", " name
 #define STORES_TEXT		     STORES(STORES_WORD, STORES_NEXT_WORD) /* "consul, etcd, ..." */
 
-#define STORES_MISSING                                                                             \
-	"Can not find suitable configuration of distributed configuration store: one "             \
-	"of " STORES_TEXT " is needed"
+#define STORES_MISSING                                                                                \
+	"Can not find suitable configuration of distributed configuration store: one of " STORES_TEXT \
+	" is needed"
 
 struct store_name {
 	const char *name;

@@ -2,7 +2,6 @@
  * Files are recognised by this text, so it must not change. */
 #pragma once
 
-#define TIMELINE_PLACEHOLDER                                                                       \
-	"# pgregent: another member began the timeline of this number, and this server was "       \
-	"promoted\n"                                                                               \
+#define TIMELINE_PLACEHOLDER                                                                           \
+	"# pgregent: another member began the timeline of this number, and this server was promoted\n" \
 	"# past it. The file keeps the number from being given twice; no recovery follows it.\n"

@@ -95,8 +95,8 @@ static void describe_forecast(const struct cluster *c, const struct settings *se
 	else if (answer == FORECAST_NO && out->id == ENTRY_NONE)
 		set_obstacle(out, CONDITION_INELIGIBLE,
 			(struct fields){ .reason = f->reason,
-				.action = "Remove that cause; all members must reach each other's "
-					  "REST API." });
+				.action =
+					"Remove that cause; all members must reach each other's REST API." });
 }
 
 json_t *obstacle_describe(const struct obstacle *obstacle, const char *member, const char *scope)

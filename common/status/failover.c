@@ -144,11 +144,9 @@ static const char *cluster_obstacle(const struct assessment *a)
 	if (leader != NULL && json_array_size(a->members) == 1)
 		return "no: the cluster has no replica";
 	if (leader != NULL && nodes > 0 && nodes < EMBEDDED_NODES_MIN)
-		return "no: the embedded etcd has fewer than three nodes, and would lose its "
-		       "quorum";
+		return "no: the embedded etcd has fewer than three nodes, and would lose its quorum";
 	if (leader != NULL && !votes_outlast_leader(status))
-		return "no: a node is down or its agent does not respond, and without that node "
-		       "the embedded etcd would lose its majority with the leader's node";
+		return "no: a node is down or its agent does not respond, and without that node the embedded etcd would lose its majority with the leader's node";
 	if (spare_voters(a) < 0)
 		return "no: too few quorum standbys run to tell which of them has every commit";
 	return NULL;
@@ -276,16 +274,16 @@ static const json_t *subscription_with(const struct assessment *a, const char *l
 static void add_unflushed_commits(const struct assessment *a, struct buf *text)
 {
 	if (str_eq(json_path_str(a->leader, "synchronous_commit"), "remote_write")) {
-		buf_adds(text, "; but the last ones if the standby loses power too, because "
-			       "synchronous_commit is remote_write");
+		buf_adds(text,
+			"; but the last ones if the standby loses power too, because synchronous_commit is remote_write");
 		return;
 	}
 	if (subscription_with(a, "remote_write") != NULL) {
 		buf_adds(text, "; but the last rows of subscription ");
 		buf_add_shown(
 			text, json_path_or_empty(subscription_with(a, "remote_write"), "name"));
-		buf_adds(text, " if the standby loses power too, because its synchronous_commit is "
-			       "remote_write");
+		buf_adds(text,
+			" if the standby loses power too, because its synchronous_commit is remote_write");
 		return;
 	}
 	for (size_t i = 0; i < json_array_size(a->members); i++) {
@@ -311,8 +309,7 @@ static bool add_subscribed_rows(const struct assessment *a, struct buf *text)
 		return false;
 	buf_adds(text, text->len > 0 ? "; also " : "");
 	entry_render(
-		"rows of subscription {subscription}, for good, until you run ALTER SUBSCRIPTION "
-		"{subscription|sql} SET (synchronous_commit = on) in database {database|sql}",
+		"rows of subscription {subscription}, for good, until you run ALTER SUBSCRIPTION {subscription|sql} SET (synchronous_commit = on) in database {database|sql}",
 		s != NULL ? own : fields, "", "", text);
 	return true;
 }

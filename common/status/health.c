@@ -236,12 +236,12 @@ static json_t *assess_stopped(const json_t *leader)
 {
 	AUTO(buf) text = BUF_INIT(ENTRY_TEXT_BYTES);
 	if (!is_true(leader, "accepts_writes")) {
-		buf_adds(&text, "no: the cluster was stopped by pgregentctl stop; pgregentctl "
-				"start starts it");
+		buf_adds(&text,
+			"no: the cluster was stopped by pgregentctl stop; pgregentctl start starts it");
 		return assessment_answer(json_false(), &text);
 	}
-	buf_adds(&text, "unknown: pgregentctl stop was run for the cluster, but the primary has "
-			"not stopped yet: ");
+	buf_adds(&text,
+		"unknown: pgregentctl stop was run for the cluster, but the primary has not stopped yet: ");
 	assessment_add_name(&text, leader);
 	return assessment_answer(json_null(), &text);
 }
@@ -265,9 +265,9 @@ static json_t *assess_writes(const struct assessment *a, bool *out_serves)
 	if (a->stopped)
 		return assess_stopped(leader);
 	if (leader == NULL) {
-		buf_adds(&text, dcs ? "no: the cluster has no leader"
-				    : "no: the DCS does not respond, and no member that was asked "
-				      "is a primary");
+		buf_adds(&text,
+			dcs ? "no: the cluster has no leader"
+			    : "no: the DCS does not respond, and no member that was asked is a primary");
 		return assessment_answer(json_false(), &text);
 	}
 	if (!dcs && !is_live(leader)) {

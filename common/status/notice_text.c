@@ -71,14 +71,11 @@ json_t *notice_of_leader(const json_t *status, const struct told_leader *before,
 		const char *event, *title, *hint;
 	} kinds[] = {
 		[CHANGE_OTHER] = { "leader_changed", "New leader",
-			"If this was not planned, pgregentctl why and pgregentctl events show what "
-			"happened." },
+			"If this was not planned, pgregentctl why and pgregentctl events show what happened." },
 		[CHANGE_SWITCHOVER] = { "switchover", "Switchover",
-			"Nothing, if this was planned. Otherwise remove the cause on the previous "
-			"leader; pgregentctl why shows it." },
+			"Nothing, if this was planned. Otherwise remove the cause on the previous leader; pgregentctl why shows it." },
 		[CHANGE_FAILOVER] = { "failover", "FAILOVER",
-			"Check the machine of the previous leader, and start its agent; it then "
-			"rejoins as a replica. pgregentctl why shows what happened." },
+			"Check the machine of the previous leader, and start its agent; it then rejoins as a replica. pgregentctl why shows what happened." },
 	};
 	AUTO(buf) block = BUF_INIT(4 * ENTRY_TEXT_BYTES);
 	const char *reason = json_path_str(row, "reason"), *cause = leader_change_cause(reason);

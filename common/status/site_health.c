@@ -12,8 +12,8 @@ static void add_loss(const json_t *site, struct buf *text)
 	} else if (json_is_integer(lag)) {
 		buf_adds(text, "no commit");
 	} else if (is_true(site, "follows")) {
-		buf_adds(text, "the commits that have not arrived; that server could not be asked "
-			       "for its LSN");
+		buf_adds(text,
+			"the commits that have not arrived; that server could not be asked for its LSN");
 	} else {
 		buf_adds(text, "every commit since it stopped following");
 	}

@@ -110,9 +110,7 @@ static json_t *first_status(struct ctl *c, const char *scope, struct buf *out_er
 			status = status_from_own_member(c, scope, &agent_error);
 		if (status == NULL)
 			buf_addf(out_error,
-				"could not read cluster %s from the DCS: %s\ncould not ask an "
-				"agent "
-				"either: %s",
+				"could not read cluster %s from the DCS: %s\ncould not ask an agent either: %s",
 				scope, dcs_error.text, agent_error.text);
 		return status;
 	}
@@ -192,8 +190,8 @@ static void warn_of_changed_address(const struct ctl *c)
 	AUTO(buf) reason = BUF_INIT(GATHER_ERROR_BYTES);
 	if (str_eq(c->config_path, AGENT_CONFIG) && managed_address_changed(c->tree, &reason))
 		fprintf(stderr,
-			"Warning: the address of this node has changed: %s. Run pgregent move. Or "
-			"restore the old address, unless this machine is a copy of the node.\n",
+			"Warning: the address of this node has changed: %s. Run pgregent move. "
+			"Or restore the old address, unless this machine is a copy of the node.\n",
 			buf_str(&reason));
 }
 

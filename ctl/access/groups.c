@@ -63,7 +63,6 @@ void groups_refuse(const struct view *v, const char *command)
 void groups_check_agent(const struct ctl *c, const json_t *group)
 {
 	if (c->group >= 0 && group != NULL && json_integer_value(group) != c->group)
-		fail("The agent at %s is a member of Citus group %lld: for group %d give a "
-		     "configuration file with -c",
+		fail("The agent at %s is a member of Citus group %lld: for group %d give a configuration file with -c",
 			c->socket, (long long)json_integer_value(group), c->group);
 }

@@ -135,8 +135,7 @@ void login_check_server(const struct login *l, const json_t *member, PGconn *con
 		what = "system identifier";
 	}
 	if (what != NULL)
-		fail("Another server responds on port %lld of %s: its %s is %s. Stop that server, "
-		     "or give it another port",
+		fail("Another server responds on port %lld of %s: its %s is %s. Stop that server, or give it another port",
 			(long long)json_path_int(member, "port"), member_str(member, "name"), what,
 			value);
 }
@@ -189,8 +188,7 @@ PGconn *login_require(struct login *l, const json_t *member, const char *databas
 	const char *application, const char *options)
 {
 	if (login_superuser(l) == NULL)
-		fail("The configuration has no postgresql.authentication.superuser: run this "
-		     "command on a node of the cluster, or give a member's file with -c");
+		fail("The configuration has no postgresql.authentication.superuser: run this command on a node of the cluster, or give a member's file with -c");
 	if (member_str(member, "host")[0] == '\0')
 		fail("The member %s has published no address", member_str(member, "name"));
 	PGconn *conn = login_open(l, member, database, application, options);

@@ -36,8 +36,7 @@ void root_guard_libpq(const char *const *keys, const char *const *values)
 		/* Even with the user's IDs, that library could type into root's terminal. */
 		if (str_eq(keys[i], "sslkey") && values[i] != NULL &&
 			strchr(values[i], ':') != NULL)
-			fail("An sslkey in postgresql.authentication has a colon, so libpq would "
-			     "load it as a library. Check that setting; root must not use it");
+			fail("An sslkey in postgresql.authentication has a colon, so libpq would load it as a library. Check that setting; root must not use it");
 	}
 	root_leave();
 }

@@ -92,8 +92,7 @@ static void now(struct ctl *c, const json_t *leader, const char *type)
 		backup_bytes(json_path_int(b, "bytes")).s,
 		backup_bytes(json_path_int(b, "stored_bytes")).s);
 	if (json_path_str(result, "damaged_files") != NULL)
-		printf("WARNING: the backup is damaged, because the primary has pages with a wrong "
-		       "checksum in %s. See `%s why`.\n",
+		printf("WARNING: the backup is damaged, because the primary has pages with a wrong checksum in %s. See `%s why`.\n",
 			json_path_str(result, "damaged_files"), c->prog);
 	if (json_path_str(result, "not_expired") != NULL)
 		printf("WARNING: no backup has expired: %s.\n",
@@ -120,15 +119,13 @@ static void new_repository(struct ctl *c, const json_t *leader, bool force)
 		c, leader, json_pack("{s:s,s:b}", "action", "new-repository", "check", true), 0);
 	if (json_path_text(found, "lost") != NULL)
 		printf("On %s, %s.\n", member_str(leader, "name"), member_str(found, "lost"));
-	printf("If the repository is only unmounted or has moved, correct that instead. A new one "
-	       "cannot restore any time before its first backup.\n");
+	printf("If the repository is only unmounted or has moved, correct that instead. A new one cannot restore any time before its first backup.\n");
 	if (!force &&
 		!prompt_confirm("Give up the lost backups, and begin a new repository there?"))
 		fail("Aborted: the repository was not replaced");
 	json_auto_t *made = request(c, leader, json_pack("{s:s}", "action", "new-repository"), 0);
 	if (json_path_text(made, "remains") != NULL)
-		printf("What was left of the old repository is now in %s. Remove it when you no "
-		       "longer need it.\n",
+		printf("What was left of the old repository is now in %s. Remove it when you no longer need it.\n",
 			member_str(made, "remains"));
 	printf("The cluster now archives to %s.\n", member_str(found, "place"));
 	now(c, leader, "full");
@@ -144,16 +141,14 @@ static void set_aside(struct ctl *c, const json_t *leader, bool force)
 		printf("Found no foreign WAL in the archive: nothing was moved.\n");
 		return;
 	}
-	printf("These files in the repository are not part of this cluster's history, or are dated "
-	       "in the future:\n");
+	printf("These files in the repository are not part of this cluster's history, or are dated in the future:\n");
 	json_array_foreach(files, i, file)
 	{
 		printf("  %s\n", json_string_value(file));
 	}
 	if (json_path_text(found, "moved_to") == NULL)
 		fail("The agent can move files only in a directory, and on S3 with an access key. "
-		     "Move these out of the repository with the tools of that storage, and run `%s "
-		     "backup now --type full`",
+		     "Move these out of the repository with the tools of that storage, and run `%s backup now --type full`",
 			c->prog);
 	if (json_path_int(found, "foreign_timeline") != 0)
 		printf("Afterwards no restore can reach the commits of timeline %d.\n",
@@ -168,12 +163,10 @@ static void set_aside(struct ctl *c, const json_t *leader, bool force)
 static void print_foreign(const struct ctl *c, const json_t *doc)
 {
 	if (json_path_int(doc, "foreign_timeline") != 0)
-		printf("Not shown: timeline %d, which is not part of this cluster's history. See "
-		       "`%s why`.\n",
+		printf("Not shown: timeline %d, which is not part of this cluster's history. See `%s why`.\n",
 			(int)json_path_int(doc, "foreign_timeline"), c->prog);
 	if (json_path_str(doc, "false_segment") != NULL)
-		printf("The archive has a false WAL segment, %s, and no recovery gets past it: run "
-		       "`%s backup set-aside`.\n",
+		printf("The archive has a false WAL segment, %s, and no recovery gets past it: run `%s backup set-aside`.\n",
 			json_path_str(doc, "false_segment"), c->prog);
 }
 
@@ -184,16 +177,14 @@ static void print_unsound(const json_t *doc)
 	json_array_foreach(json_object_get(doc, "backups"), i, b)
 	{
 		if (json_is_true(json_object_get(b, "incomplete")))
-			printf("Backup %s cannot be restored: its files, or those of a backup that "
-			       "it is based on, are missing or truncated.\n",
+			printf("Backup %s cannot be restored: its files, or those of a backup that it is based on, are missing or truncated.\n",
 				member_str(b, "label"));
 	}
 	for (i = 0; i < json_array_size(unreadable); i++)
 		printf("The archived WAL segment %s cannot be read, and counts as missing.\n",
 			json_string_value(json_array_get(unreadable, i)));
 	if (json_path_int(doc, "unread_segments") > 0)
-		printf("%lld older WAL segments were checked only by name. Each run of this "
-		       "command reads more of them.\n",
+		printf("%lld older WAL segments were checked only by name. Each run of this command reads more of them.\n",
 			(long long)json_path_int(doc, "unread_segments"));
 }
 
@@ -254,12 +245,10 @@ static void list(struct ctl *c, const json_t *member, const char *format)
 	if (json_path_int(doc, "older_backups") > 0)
 		printf("Not shown: %d older backups.\n", (int)json_path_int(doc, "older_backups"));
 	if (json_path_int(doc, "backups_of_other_versions") > 0)
-		printf("Not shown: %d backups from before a major upgrade, or of an upgrade that "
-		       "was undone.\n",
+		printf("Not shown: %d backups from before a major upgrade, or of an upgrade that was undone.\n",
 			(int)json_path_int(doc, "backups_of_other_versions"));
 	if (json_object_get(doc, "last_damaged") != NULL)
-		printf("Backup %s has pages with a wrong checksum in %s. A restore prefers an "
-		       "earlier, sound backup.\n",
+		printf("Backup %s has pages with a wrong checksum in %s. A restore prefers an earlier, sound backup.\n",
 			member_str(json_object_get(doc, "last_damaged"), "label"),
 			member_str(json_object_get(doc, "last_damaged"), "files"));
 	bool unbroken = false;
@@ -276,15 +265,12 @@ static void list(struct ctl *c, const json_t *member, const char *format)
 								       : "");
 	}
 	if (json_path_str(doc, "missing") != NULL)
-		printf("The archive lacks the WAL segment %s: backups from before it reach only up "
-		       "to "
-		       "it.\n",
+		printf("The archive lacks the WAL segment %s: backups from before it reach only up to it.\n",
 			json_path_str(doc, "missing"));
 	print_foreign(c, doc);
 	print_unsound(doc);
 	if (json_is_true(json_object_get(doc, "standby_cluster")))
-		printf("This is a standby cluster: it archives no WAL and takes no backups until "
-		       "it is promoted.\n");
+		printf("This is a standby cluster: it archives no WAL and takes no backups until it is promoted.\n");
 	else if (!unbroken)
 		printf("Nothing can be recovered up to now: run `%s backup now`.\n", c->prog);
 	if (json_array_size(json_object_get(doc, "backups")) > 0)
@@ -317,9 +303,8 @@ void cmd_backup(struct ctl *c, const struct args *a)
 	const char *action = a->word_count > 0 ? a->words[0] : "";
 	static struct view v;
 	if (!str_in_list(action, "now|list|verify|new-repository|set-aside", '|'))
-		fail_usage("Missing or invalid argument: now, list, verify, new-repository or "
-			   "set-aside is "
-			   "allowed.");
+		fail_usage(
+			"Missing or invalid argument: now, list, verify, new-repository or set-aside is allowed.");
 	for (unsigned i = 0; i < ARRAY_LEN(options); i++) {
 		if (args_has(a, options[i][0]) && !str_in_list(action, options[i][1], '|'))
 			fail_usage("Option '--%s' is not for backup %s.", options[i][0], action);

@@ -28,8 +28,9 @@ static int64_t since_us_of(const char *text)
 		return now_us;
 	if (!when_read(text, now_us, &when) &&
 		!(str_format(age, sizeof(age), "%s ago", text) && when_read(age, now_us, &when)))
-		fail_usage("Invalid value for '--since': '%s' is neither an age (90s, 15m, 2h, 3d) "
-			   "nor a time such as " WHEN_FORMS ".",
+		fail_usage(
+			"Invalid value for '--since': '%s' is neither an age (90s, 15m, 2h, 3d) nor a time such as " WHEN_FORMS
+			".",
 			text);
 	json_auto_t *time = json_string(when.iso);
 	int64_t at_us = status_time_us(time);

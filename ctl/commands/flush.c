@@ -91,7 +91,7 @@ void cmd_flush(struct ctl *c, const struct args *a)
 	else if (strcmp(what, "switchover") == 0)
 		flush_switchover(c, a);
 	else
-		fail_usage("Invalid value for '{restart|switchover}': '%s' is not one of "
-			   "'restart', 'switchover'.",
+		fail_usage(
+			"Invalid value for '{restart|switchover}': '%s' is not one of 'restart', 'switchover'.",
 			what);
 }

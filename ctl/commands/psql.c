@@ -26,12 +26,10 @@ struct session {
 static void check_file(int letter, const char *path)
 {
 	if (letter == 'f' && !str_eq(path, "-") && root_keeps_file(path, R_OK))
-		fail("psql runs as the agent's user, who cannot read %s. Give the file as input: "
-		     "pgregentctl psql <FILE",
+		fail("psql runs as the agent's user, who cannot read %s. Give the file as input: pgregentctl psql <FILE",
 			path);
 	if ((letter == 'L' || (letter == 'o' && path[0] != '|')) && root_keeps_file(path, W_OK))
-		fail("psql runs as the agent's user, who cannot write %s. Redirect the output: "
-		     "pgregentctl psql >FILE",
+		fail("psql runs as the agent's user, who cannot write %s. Redirect the output: pgregentctl psql >FILE",
 			path);
 }
 
@@ -72,8 +70,7 @@ static void export_session(PGconn *conn, struct session s)
 	AUTO(buf) options = BUF_INIT(SHIELD_OPTIONS_BYTES);
 	if (shield_options(conn, s.user, &options) && isatty(STDERR_FILENO))
 		(void)fputs(
-			"Note: search_path is empty, so that no function of the database's owner "
-			"runs in place of a built-in one. Write names with their schema.\n",
+			"Note: search_path is empty, so that no function of the database's owner runs in place of a built-in one. Write names with their schema.\n",
 			stderr);
 	PQfinish(conn);
 	login_set_variable("PGOPTIONS", buf_str(&options));
@@ -149,8 +146,7 @@ void cmd_psql(struct ctl *c, const struct args *a)
 	const char *bin_dir = json_path_text(login.tree, "postgresql.bin_dir");
 	if (!program_find(bin_dir, "psql", program, sizeof(program)) &&
 		!program_find(NULL, "psql", program, sizeof(program)))
-		fail("psql is neither in postgresql.bin_dir nor in PATH: install PostgreSQL's "
-		     "client programs");
+		fail("psql is neither in postgresql.bin_dir nor in PATH: install PostgreSQL's client programs");
 	argv[count++] = program;
 	for (unsigned i = 0; i < a->given_count; i++) {
 		if (str_eq(a->given[i].opt->name, "command")) {

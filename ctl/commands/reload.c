@@ -25,8 +25,7 @@ void cmd_reload(struct ctl *c, const struct args *a)
 		struct refusal refusal = { ch.members[i], clock_boot_ms(), NULL, &ans, NULL };
 		rest_call(c, ch.members[i], "POST", "/reload", NULL, SHORT_WAIT_MS, &ans);
 		if (ans.status == 202)
-			printf("Reload request received for member %s and will be processed within "
-			       "%lld seconds\n",
+			printf("Reload request received for member %s and will be processed within %lld seconds\n",
 				name, loop_wait);
 		else if (ans.status == 200)
 			printf("No changes to apply on member %s\n", name);

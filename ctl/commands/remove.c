@@ -25,15 +25,14 @@ void cmd_remove(struct ctl *c, const struct args *a)
 	if (strcmp(answer, v.scope) != 0)
 		fail("Cluster names specified do not match");
 	put_format(text, sizeof(text),
-		"You are about to remove all information in DCS for %s, please type: \"Yes I am "
-		"aware\"",
+		"You are about to remove all information in DCS for %s, please type: \"Yes I am aware\"",
 		v.scope);
 	prompt_text(text, NULL, answer, sizeof(answer));
 	if (strcmp(answer, "Yes I am aware") != 0)
 		fail("You did not exactly type \"Yes I am aware\"");
 	if (v.leader[0] != '\0') {
-		prompt_text("This cluster currently is healthy. Please specify the leader name to "
-			    "continue",
+		prompt_text(
+			"This cluster currently is healthy. Please specify the leader name to continue",
 			NULL, answer, sizeof(answer));
 		if (strcmp(answer, v.leader) != 0)
 			fail("You did not specify the current leader of the cluster");

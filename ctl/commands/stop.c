@@ -68,8 +68,7 @@ static void order_open(struct order *o, const struct args *a)
 	groups_refuse(&o->v, o->stops ? "stop" : "start");
 	o->status = gather_status(o->c, o->v.scope);
 	if (!json_is_true(json_path(o->status, "dcs.reachable")))
-		fail("The DCS does not respond, and nothing was changed. For the cause, run: %s "
-		     "why",
+		fail("The DCS does not respond, and nothing was changed. For the cause, run: %s why",
 			o->c->prog);
 	o->names = json_array();
 	for (unsigned i = 1; i < a->word_count; i++) {
@@ -110,8 +109,7 @@ static void order_send(struct order *o, json_t *value)
 		return;
 	config_patch(o->c, &o->v, body, &ans);
 	if (ans.status != 200)
-		fail("Could not %s: PATCH /config returned status %ld: %s\nFor the present state, "
-		     "run: %s status",
+		fail("Could not %s: PATCH /config returned status %ld: %s\nFor the present state, run: %s status",
 			o->stops ? "stop" : "start", ans.status, ans.body, o->c->prog);
 	answer_done(&ans);
 }
@@ -169,9 +167,7 @@ static void fail_if_superseded(const struct order *o)
 		if (responds(m) && !json_is_string(json_object_get(m, "lsn")))
 			return;
 	}
-	fail("PostgreSQL runs read-only, and this site gets no primary: the site %s was promoted "
-	     "%s. "
-	     "To follow that site, run: %s demote-cluster %s",
+	fail("PostgreSQL runs read-only, and this site gets no primary: the site %s was promoted %s. To follow that site, run: %s demote-cluster %s",
 		member_str(site, "name"),
 		str_eq(member_str(site, "promoted"), "later") ? "later" : "too", o->c->prog,
 		o->v.scope);
@@ -192,9 +188,7 @@ static void order_wait(struct order *o)
 			fail_if_superseded(o);
 		}
 		if (clock_boot_ms() >= end_ms)
-			fail("The %s has not finished within %lld s: %s\nIt stays in effect, and "
-			     "the "
-			     "members go on by themselves. For the cause, run: %s why",
+			fail("The %s has not finished within %lld s: %s\nIt stays in effect, and the members go on by themselves. For the cause, run: %s why",
 				o->stops ? "stop" : "start", (long long)o->timeout_s,
 				buf_str(&open), o->c->prog);
 		interrupt_sleep(o->c, POLL_MS);
@@ -218,10 +212,7 @@ static void refuse_unaware(const struct order *o)
 	for (size_t i = 0; i < json_array_size(o->names); i++) {
 		if (!json_is_boolean(
 			    json_object_get(status_member(o->status, name_at(o, i)), "stopped")))
-			fail("The command is refused, and nothing was changed: %s, or the agent "
-			     "that "
-			     "reports on it, runs Patroni or a release of pgregent that has no "
-			     "stop. "
+			fail("The command is refused, and nothing was changed: %s, or the agent that reports on it, runs Patroni or a release of pgregent that has no stop. "
 			     "Upgrade that agent first",
 				name_at(o, i));
 	}
@@ -260,18 +251,15 @@ static void check_standbys_left(const struct order *o)
 	}
 	if (streams && left == 0 &&
 		json_is_true(json_path(o->status, "settings.synchronous_mode_strict")))
-		fail("The command is refused, and nothing was changed: no synchronous standby "
-		     "would be "
-		     "left, and with synchronous_mode_strict all commits would wait. Start another "
-		     "replica, turn that setting off, or stop the whole cluster");
+		fail("The command is refused, and nothing was changed: no synchronous standby would be left, and with synchronous_mode_strict all commits would wait. "
+		     "Start another replica, turn that setting off, or stop the whole cluster");
 	if (streams && left < wanted)
 		(void)fprintf(stderr,
-			"Warning: %lld synchronous standbys will be left, and "
-			"synchronous_node_count is %lld.%s\n",
+			"Warning: %lld synchronous standbys will be left, and synchronous_node_count is %lld.%s\n",
 			(long long)left, (long long)wanted,
-			left == 0 ? " Commits will not wait for a standby, and there will be no "
-				    "automatic failover."
-				  : "");
+			left == 0
+				? " Commits will not wait for a standby, and there will be no automatic failover."
+				: "");
 }
 
 static json_t *stop_value(const struct order *o)
@@ -295,8 +283,7 @@ void cmd_stop(struct ctl *c, const struct args *a)
 	refuse_unaware(&o);
 	const char *leader = member_str(o.status, "leader");
 	if (!o.whole && is_named(&o, leader))
-		fail("%s is the leader, and is not stopped alone. Run `%s switchover %s` first, or "
-		     "stop the whole cluster with `%s stop %s`",
+		fail("%s is the leader, and is not stopped alone. Run `%s switchover %s` first, or stop the whole cluster with `%s stop %s`",
 			leader, c->prog, o.v.scope, c->prog, o.v.scope);
 	if (!o.whole)
 		check_standbys_left(&o);
@@ -314,8 +301,7 @@ void cmd_stop(struct ctl *c, const struct args *a)
 	printf("Success: PostgreSQL is stopped on %s, and stays stopped after a reboot\n",
 		buf_str(&names));
 	if (!o.whole)
-		printf("The replication slot of a stopped member retains WAL on the other "
-		       "members.\n");
+		printf("The replication slot of a stopped member retains WAL on the other members.\n");
 	printf("To start it, run: %s start %s%s%s\n", c->prog, o.v.scope, o.whole ? "" : " ",
 		o.whole ? "" : list_names(&o, " ", &words));
 	order_close(&o);
@@ -344,8 +330,7 @@ static void skip_absent(struct order *o)
 		if (responds(status_member(o->status, name_at(o, i - 1))))
 			continue;
 		(void)fprintf(stderr,
-			"Warning: the agent of %s does not respond. PostgreSQL starts "
-			"there when the agent runs.\n",
+			"Warning: the agent of %s does not respond. PostgreSQL starts there when the agent runs.\n",
 			name_at(o, i - 1));
 		json_array_remove(o->names, i - 1);
 	}
@@ -356,10 +341,8 @@ static void start_cluster(struct order *o, const struct args *a)
 	const char *former = member_str(stop_of_cluster(o->v.config), "leader");
 	if (former[0] != '\0' && !responds(status_member(o->status, former)) &&
 		!args_has(a, "without-leader"))
-		fail("The command is refused, and nothing was changed: the agent of %s, which led "
-		     "before the stop, does not respond. Start that agent first. With "
-		     "--without-leader "
-		     "another member takes over after ttl, and commits that only %s has are lost",
+		fail("The command is refused, and nothing was changed: the agent of %s, which led before the stop, does not respond. Start that agent first. "
+		     "With --without-leader another member takes over after ttl, and commits that only %s has are lost",
 			former, former);
 	/* The members stay stopped if the DCS loses /config, and one of them then writes it again.
 	 */

@@ -34,8 +34,7 @@ void cmd_test_notify(struct ctl *c, const struct args *a)
 	json_auto_t *outcome = answer_json(&answer);
 	const char *error = json_path_str(outcome, "error");
 	if (answer.status == 501)
-		fail("The running agent is of a release without notifications: run pgregentctl "
-		     "upgrade");
+		fail("The running agent is of a release without notifications: run pgregentctl upgrade");
 	if (answer.status == 0)
 		fail("The agent at %s does not respond: %s", c->socket, answer.body);
 	if (answer.status != 200 || outcome == NULL)

@@ -20,8 +20,7 @@ static json_t *ask(struct ctl *c, const char *method, const json_t *body)
 	json_t *doc = answer_json(&a);
 	const char *error = json_path_str(doc, "error");
 	if (a.status == 501)
-		fail("The running agent is of a release without login links: run pgregentctl "
-		     "upgrade");
+		fail("The running agent is of a release without login links: run pgregentctl upgrade");
 	if (a.status == 0)
 		fail("The agent at %s does not respond: %s", c->socket, a.body);
 	if (a.status != 200 || doc == NULL)
@@ -60,8 +59,7 @@ static void print_link(const json_t *page, int64_t duration_s)
 		fprintf(stderr, "For a bookmark, use the virtual IP: %s\n",
 			json_path_str(page, "vip_url"));
 	if (json_is_true(json_object_get(page, "certificate_required")))
-		fputs("The browser needs a client certificate, because restapi.verify_client is "
-		      "required.\n",
+		fputs("The browser needs a client certificate, because restapi.verify_client is required.\n",
 			stderr);
 	else if (secret == NULL)
 		fputs("This REST API asks for no login.\n", stderr);
@@ -69,8 +67,7 @@ static void print_link(const json_t *page, int64_t duration_s)
 		fputs("The buttons work only from an address that the allowlist admits.\n", stderr);
 	if (fingerprint != NULL)
 		fprintf(stderr,
-			"If the browser warns of the certificate, compare its SHA-256 fingerprint "
-			"with\n%s\n",
+			"If the browser warns of the certificate, compare its SHA-256 fingerprint with\n%s\n",
 			fingerprint);
 	else if (secret != NULL)
 		fputs("Warning: this REST API has no TLS, so the login is sent unencrypted.\n",

@@ -64,8 +64,8 @@ static const struct opt common_opts[] = { HELP,
 	{ 0, "log-file", NULL, true, NULL, "Log to this file instead of standard error" }, END };
 static const struct companion_line common_line = {
 	.usage = "patroni_barman [OPTIONS] recover|config-switch [OPTIONS] [WORDS]",
-	.about = "Runs Barman operations on another host, through pg-backup-api. Each command has "
-		 "--help.",
+	.about =
+		"Runs Barman operations on another host, through pg-backup-api. Each command has --help.",
 	.opts = common_opts,
 	.required = (const char *const[]){ "api-url", NULL },
 	.first_word = true,
@@ -94,8 +94,8 @@ static const struct opt switch_opts[] = { HELP, SERVER,
 	END };
 static const struct companion_line switch_line = {
 	.usage = "patroni_barman [OPTIONS] config-switch [OPTIONS] on_role_change ROLE CLUSTER",
-	.about = "Applies a configuration model to a Barman server; for the callback "
-		 "on_role_change.",
+	.about =
+		"Applies a configuration model to a Barman server; for the callback on_role_change.",
 	.opts = switch_opts,
 	.required = (const char *const[]){ "barman-server", "switch-when", NULL },
 	.lenient = true,

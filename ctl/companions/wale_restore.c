@@ -129,8 +129,8 @@ static int choose(const struct wale *w)
 	wale_size_text(b.size, size);
 	wale_size_text(wal_bytes, wal);
 	bool ok = weight.size_ok && weight.percent_ok;
-	log_info("%s: threshold_size=%s, threshold_percent=%lld, threshold_percent_size=%s, "
-		 "backup_size=%s, backup_diff=%s, is_size_thresh_ok=%s, is_percentage_thresh_ok=%s",
+	log_info(
+		"%s: threshold_size=%s, threshold_percent=%lld, threshold_percent_size=%s, backup_size=%s, backup_diff=%s, is_size_thresh_ok=%s, is_percentage_thresh_ok=%s",
 		ok ? "restoring the backup" : "too much WAL since the backup", limit,
 		(long long)w->percent, share, size, wal, yes_no(weight.size_ok),
 		yes_no(weight.percent_ok));

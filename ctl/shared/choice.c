@@ -123,8 +123,7 @@ bool choice_reaches(struct ctl *c, const char *what, const char *scope, const js
 	bool foreign = its_scope != NULL && !cluster_scope_same(its_scope, scope);
 	if (who == NULL || (str_eq(who, name) && !foreign))
 		return true;
-	printf("Failed: %s for member %s, member %s%s%s responds at its address %s; correct "
-	       "restapi.connect_address of %s\n",
+	printf("Failed: %s for member %s, member %s%s%s responds at its address %s; correct restapi.connect_address of %s\n",
 		what, name, who, foreign ? " of cluster " : "", foreign ? its_scope : "",
 		member_str(member, "api_url"), name);
 	c->status = 1;

@@ -35,8 +35,7 @@ static json_t *read_running(struct ctl *c, const struct view *v, const char *nam
 	AUTO(buf) why = BUF_INIT(LIMIT_CONFIG_FILE);
 	json_auto_t *body = json_pack("{s:s}", "action", "show");
 	if (name[0] == '\0')
-		fail("Run this command on the node of the temporary copy, and name it with "
-		     "--member");
+		fail("Run this command on the node of the temporary copy, and name it with --member");
 	if (member_find(v, name) == NULL)
 		fail("Cluster %s has no member %s", v->scope, name);
 	json_auto_t *state =

@@ -57,9 +57,7 @@ void follow_open(struct follower *f, struct ctl *c, const struct args *a, const 
 	source_read(c, source_scope_of(c, a), v);
 	groups_refuse(v, command);
 	if (!follow_read(f))
-		fail("No member of cluster %s responds to POST %s: they are down, or run Patroni "
-		     "or "
-		     "an older pgregent",
+		fail("No member of cluster %s responds to POST %s: they are down, or run Patroni or an older pgregent",
 			v->scope, f->route);
 }
 
@@ -112,9 +110,7 @@ bool follow_until(
 		alive_ms = step != FOLLOW_WAITS ? now_ms : alive_ms;
 		if (now_ms - alive_ms >= PATIENCE_MS) {
 			f->show(f->arg);
-			fail("No progress for %d s. The members go on by themselves; `%s why` "
-			     "shows "
-			     "what they wait for",
+			fail("No progress for %d s. The members go on by themselves; `%s why` shows what they wait for",
 				PATIENCE_MS / 1000, f->c->prog);
 		}
 		/* The member logs each request, so a long wait makes fewer of them. */

@@ -47,8 +47,8 @@ static void print_subscriptions(const json_t *work, const char *when)
 		buf_adds(&text, "\n");
 	}
 	if (text.len > 0)
-		printf("Subscriptions WILL BE DETACHED from their slots%s, because they could skip "
-		       "rows; " HELD_WORK_CURE ":\n%s"
+		printf("Subscriptions WILL BE DETACHED from their slots%s, because they could skip rows; " HELD_WORK_CURE
+		       ":\n%s"
 		       "Note the slots: their publishers retain WAL until you drop them there.\n",
 			when, buf_str(&text));
 }
@@ -81,8 +81,8 @@ struct site_work held_work_announce(struct ctl *c, const struct view *v, enum si
 		return held;
 	json_auto_t *work = work_of_cluster(c, v);
 	if (work == NULL && verdict == SITE_LOST)
-		printf("Warning: no member reports its subscriptions and background workers, so "
-		       "they are not held. They will run, and a subscription can skip rows.\n");
+		printf("Warning: no member reports its subscriptions and background workers, so they are not held. "
+		       "They will run, and a subscription can skip rows.\n");
 	buf_add_shown(&libraries, member_str(work, "libraries"));
 	held.any = json_array_size(json_object_get(work, "subscriptions")) > 0 ||
 		   (libraries.len > 0 && verdict == SITE_LOST);
@@ -90,12 +90,11 @@ struct site_work held_work_announce(struct ctl *c, const struct view *v, enum si
 		return held;
 	held.libraries = libraries.len > 0;
 	print_subscriptions(work, "");
-	printf("The members will be restarted with their background workers%s%s held, because the "
-	       "remote primary may still run them.\n",
+	printf("The members will be restarted with their background workers%s%s held, because the remote primary may still run them.\n",
 		libraries.len > 0 ? ", such as those of " : "", buf_str(&libraries));
 	if (verdict == SITE_NOT_ASKED)
-		printf("If it has stopped and this cluster has all of its WAL, first run: %s "
-		       "edit-config -s postgresql." HOLD_WORKERS_KEY "=false\n",
+		printf("If it has stopped and this cluster has all of its WAL, first run: %s edit-config -s postgresql." HOLD_WORKERS_KEY
+		       "=false\n",
 			c->prog);
 	return held;
 }
@@ -151,10 +150,9 @@ void held_work_before_promotion(struct ctl *c, const struct view *v)
 		if (hold(c, m))
 			continue;
 		if (str_eq(name, v->leader))
-			fail("Failed to promote %s cluster: %s could not be restarted with its "
-			     "background workers held. Repeat the command, if need be after "
-			     "stopping that agent. To give up, run: %s edit-config -s "
-			     "postgresql." HOLD_WORKERS_KEY "=null",
+			fail("Failed to promote %s cluster: %s could not be restarted with its background workers held. "
+			     "Repeat the command, if need be after stopping that agent. To give up, run: %s edit-config -s postgresql." HOLD_WORKERS_KEY
+			     "=null",
 				v->scope, name, c->prog);
 		printf("Warning: the background workers of %s are held only from its next start.\n",
 			name);
@@ -166,8 +164,7 @@ void held_work_after_promotion(struct ctl *c, const struct view *v, struct site_
 {
 	const json_t *leader = member_find(v, v->leader);
 	if (work.libraries && (leader == NULL || !restart(c, leader)))
-		printf("Warning: could not restart the leader, which holds only subscriptions and "
-		       "pg_cron's jobs until then.\n");
+		printf("Warning: could not restart the leader, which holds only subscriptions and pg_cron's jobs until then.\n");
 	printf("The background workers are held. Unless this is a drill, release them:\n"
 	       "  %s edit-config -s postgresql." HOLD_WORKERS_KEY "=null\n"
 	       "  %s restart --rolling --all\n",

@@ -222,12 +222,11 @@ static void check_follower(const json_t *tree, const struct view *v, const struc
 				       (struct address){ s->source_host, s->source_port }))
 		refuse_parted(v->scope, s->name);
 	if (streams == NULL && s->end.timeline != 0)
-		fail("The site %s does not stream from this one, or lags by more than %d MB, so it "
-		     "could not be promoted without loss. Wait until it has caught up.",
+		fail("The site %s does not stream from this one, or lags by more than %d MB, so it could not be promoted without loss. "
+		     "Wait until it has caught up.",
 			s->name, LAG_BYTES / 1024 / 1024);
 	if (streams == NULL)
-		printf("Warning: the site %s does not respond. The demotion drops its slot, so it "
-		       "may need a new base backup. "
+		printf("Warning: the site %s does not respond. The demotion drops its slot, so it may need a new base backup. "
 		       "If it is promoted without this site's last commits, they are lost.\n",
 			s->name);
 	else
@@ -269,9 +268,8 @@ static void print_loss(
 			tree, v, s->name, (struct address){ s->source_host, s->source_port });
 		return;
 	}
-	printf("The demotion discards an unknown amount of WAL: the site %s has another system "
-	       "identifier, as after a major upgrade. This site can follow it only after "
-	       "pgregentctl reinit %s --from-remote, which replaces all data here.\n",
+	printf("The demotion discards an unknown amount of WAL: the site %s has another system identifier, as after a major upgrade. "
+	       "This site can follow it only after pgregentctl reinit %s --from-remote, which replaces all data here.\n",
 		s->name, v->scope);
 }
 
@@ -283,8 +281,7 @@ void other_site_check_demotion(
 		return;
 	/* The primary would keep running, while the other site takes this one for its standby. */
 	if (document_paused(v->config))
-		fail("This cluster is in maintenance mode, in which its members are not demoted. "
-		     "Nothing was changed. Run pgregentctl resume first.");
+		fail("This cluster is in maintenance mode, in which its members are not demoted. Nothing was changed. Run pgregentctl resume first.");
 	AUTO(site) s = ask_site(tree);
 	if (!is_rival(v, report, &s)) {
 		if (o.to_other_site && str_is_slot_name(s.slot))
@@ -296,15 +293,12 @@ void other_site_check_demotion(
 	if (o.discard_commits || was_promoted_later(tree, v, report, &s))
 		return;
 	if (s.source_host[0] == '\0' && s.refusal.len == 0)
-		fail("The site %s does not respond, and may lack this site's commits, so nothing "
-		     "was "
-		     "changed. To give them up, as at the end of a drill, repeat this command with "
-		     "--discard-commits before the sites are in contact again. To keep them, leave "
-		     "this site as it is, and demote %s when it returns.",
+		fail("The site %s does not respond, and may lack this site's commits, so nothing was changed. "
+		     "To give them up, as at the end of a drill, repeat this command with --discard-commits before the sites are in contact again. "
+		     "To keep them, leave this site as it is, and demote %s when it returns.",
 			s.name, s.name);
-	fail("%s, so nothing was changed. To keep this site's commits, run demote-cluster "
-	     "at "
-	     "%s instead. To give them up, repeat this command with --discard-commits.",
+	fail("%s, so nothing was changed. To keep this site's commits, run demote-cluster at %s instead. "
+	     "To give them up, repeat this command with --discard-commits.",
 		str_eq(json_path_str(report, "promoted"), "earlier")
 			? "This site was promoted last"
 			: "The other site is not known to have been promoted later",
@@ -322,27 +316,19 @@ static void find_obstacle(
 	str_from_lsn(s->end.lsn, lsn);
 	if (s->refusal.len > 0)
 		buf_addf(out,
-			"Could not ask a running server of the site %s whether it is a primary: "
-			"%s. "
-			"Correct that, or stop its agent.",
+			"Could not ask a running server of the site %s whether it is a primary: %s. Correct that, or stop its agent.",
 			s->name, buf_str(&s->refusal));
 	else if (s->end.timeline != 0 && !s->follows)
 		buf_addf(out,
-			"The site %s has no primary at present, but does not follow this one, and "
-			"may "
-			"elect a primary at any time. Run demote-cluster there, or stop all its "
-			"agents.",
+			"The site %s has no primary at present, but does not follow this one, and may elect a primary at any time. "
+			"Run demote-cluster there, or stop all its agents.",
 			s->name);
 	else if (s->end.timeline != 0 &&
 		 (leader.host[0] == '\0' ||
 			 is_before(site_server_position(tree, leader, NULL), s->end)))
 		buf_addf(out,
-			"The site %s has WAL up to %s on timeline %lld, which no standby leader of "
-			"this "
-			"cluster is known to have. Promote %s again, wait until this cluster "
-			"streams, "
-			"and repeat the exchange. To give that WAL up, stop all agents of %s "
-			"first.",
+			"The site %s has WAL up to %s on timeline %lld, which no standby leader of this cluster is known to have. "
+			"Promote %s again, wait until this cluster streams, and repeat the exchange. To give that WAL up, stop all agents of %s first.",
 			s->name, lsn, (long long)s->end.timeline, s->name, s->name);
 }
 
@@ -351,9 +337,8 @@ static void print_outcome(const json_t *tree, const struct site *s)
 	char lsn[20];
 	str_from_lsn(s->end.lsn, lsn);
 	if (s->silent.len > 0)
-		printf("Warning: could not ask %s of the site %s. A primary that runs there causes "
-		       "split brain, and commits that only those servers have are lost. Such a "
-		       "primary stops when the sites are in contact again, also after a drill.\n",
+		printf("Warning: could not ask %s of the site %s. A primary that runs there causes split brain, and commits that only those servers have are lost. "
+		       "Such a primary stops when the sites are in contact again, also after a drill.\n",
 			buf_str(&s->silent), s->name);
 	else
 		printf("The site %s has no primary, and this cluster has all of its WAL (%s).\n",
@@ -361,8 +346,7 @@ static void print_outcome(const json_t *tree, const struct site *s)
 	if (json_object_get(tree, "backup") == NULL)
 		printf("This site has no managed backups; pgregent set --backup adds them.\n");
 	else
-		printf("A standby cluster archives no WAL, so take a backup after the "
-		       "promotion.\n");
+		printf("A standby cluster archives no WAL, so take a backup after the promotion.\n");
 }
 
 enum site_verdict other_site_check_promotion(
@@ -372,9 +356,7 @@ enum site_verdict other_site_check_promotion(
 	if (json_path(tree, "raft.site") == NULL) {
 		if (str_starts(json_path_or_empty(v->config, "standby_cluster.primary_slot_name"),
 			    SITE_SLOT_PREFIX))
-			printf("Warning: the other site is not checked, because it is not linked, "
-			       "or "
-			       "this user cannot read the node's files.\n");
+			printf("Warning: the other site is not checked, because it is not linked, or this user cannot read the node's files.\n");
 		return SITE_NOT_ASKED;
 	}
 	for (struct wait w = wait_begin(CATCH_UP_MS, POLL_MS);;) {
@@ -387,20 +369,15 @@ enum site_verdict other_site_check_promotion(
 				leader_address(v, port)))
 			refuse_parted(s.name, v->scope);
 		if (s.primary[0] != '\0')
-			fail("The site %s has a primary at %s, and a promotion would cause split "
-			     "brain. "
-			     "Run %s demote-cluster%s there first. To part the sites for good, run "
-			     "pgregent leave --site %s here.",
+			fail("The site %s has a primary at %s, and a promotion would cause split brain. Run %s demote-cluster%s there first. "
+			     "To part the sites for good, run pgregent leave --site %s here.",
 				s.name, s.primary, c->prog,
 				other_site_supersedes(report) ? " --discard-commits" : "", s.name);
 		find_obstacle(tree, v, &s, &obstacle);
 		if (obstacle.len == 0) {
 			print_outcome(tree, &s);
 			if (other_site_supersedes(report))
-				printf("Warning: the site %s has been promoted since this one. Its "
-				       "commits "
-				       "since then are not here, and are lost when it follows this "
-				       "site.\n",
+				printf("Warning: the site %s has been promoted since this one. Its commits since then are not here, and are lost when it follows this site.\n",
 					s.name);
 			return s.silent.len > 0 ? SITE_LOST : SITE_HANDS_OVER;
 		}

@@ -128,19 +128,16 @@ bool refusal_explain_access(const char *name, const struct answer *a)
 {
 	if (a != NULL && a->status == 401) {
 		print_line("Reason:",
-			"%s: its REST API requires a user name and password, and "
-			"the request had none or wrong ones",
+			"%s: its REST API requires a user name and password, and the request had none or wrong ones",
 			name);
 		print_line("To do:",
-			"Set ctl.authentication in the configuration of pgregentctl "
-			"to the restapi.authentication of %s.",
+			"Set ctl.authentication in the configuration of pgregentctl to the restapi.authentication of %s.",
 			name);
 	} else if (a != NULL && a->status == 403) {
 		print_line("Reason:", "%s: its REST API does not accept this client: %s", name,
 			a->body);
 		print_line("To do:",
-			"Check restapi.allowlist and restapi.verify_client of %s, and "
-			"ctl.certfile on this machine.",
+			"Check restapi.allowlist and restapi.verify_client of %s, and ctl.certfile on this machine.",
 			name);
 	} else {
 		return false;
@@ -300,8 +297,7 @@ static void explain_restart_conditions(const json_t *report, const json_t *body)
 		print_line("To do:", "To restart it regardless, leave out --pg-version.");
 	} else if (wanted != NULL) {
 		print_line("Reason:",
-			"%s: it runs PostgreSQL %d.%d, and only versions below %s were to be "
-			"restarted",
+			"%s: it runs PostgreSQL %d.%d, and only versions below %s were to be restarted",
 			name, version / 10000, version % 10000, wanted);
 		print_line("To do:", "To restart it regardless, leave out --pg-version.");
 	}
@@ -340,10 +336,8 @@ static bool explain_invalid_files(const struct ctl *c, const json_t *before)
 		print_line("Reason:", "%s: %s", name, member_str(condition, "message"));
 		if (hba)
 			print_line("To do:",
-				"Correct that line in postgresql.pg_hba, with %s edit-config or in "
-				"the member's "
-				"file followed by %s reload. If that setting is not used, edit "
-				"pg_hba.conf on %s.",
+				"Correct that line in postgresql.pg_hba, with %s edit-config or in the member's file followed by %s reload. "
+				"If that setting is not used, edit pg_hba.conf on %s.",
 				c->prog, c->prog, name);
 		else
 			print_line("To do:", "Correct or remove that line on %s.", name);

@@ -157,8 +157,7 @@ static void print_since(const json_t *tree, const struct lineage *own, const str
 	if (shared[0] != '\0')
 		printf("its commits since %s UTC are lost.\n", shared);
 	else if (promoted[0] != '\0')
-		printf("its commits since %s UTC are lost, and earlier ones that had not reached "
-		       "%s.\n",
+		printf("its commits since %s UTC are lost, and earlier ones that had not reached %s.\n",
 			promoted, name);
 	else
 		printf("its commits since the sites parted are lost.\n");
@@ -183,8 +182,8 @@ void site_loss_print(const json_t *tree, const struct view *v, const char *name,
 	if (other_known)
 		measure_members(tree, v, &other, &own, &unknown);
 	if (own.parting == 0) {
-		printf("The demotion discards an unknown amount of WAL: no server of %s%s could be "
-		       "asked. Every commit that %s lacks is lost once this site follows it.\n",
+		printf("The demotion discards an unknown amount of WAL: no server of %s%s could be asked. "
+		       "Every commit that %s lacks is lost once this site follows it.\n",
 			other_known ? "this site" : "the site ", other_known ? "" : name, name);
 		return;
 	}
@@ -193,16 +192,13 @@ void site_loss_print(const json_t *tree, const struct view *v, const char *name,
 		printf("The demotion discards nothing: the site %s has all WAL of %s.\n", name,
 			unknown.len > 0 ? "the members that respond" : "this site");
 	} else {
-		printf("The demotion discards %llu bytes of WAL that only this site has (after %s "
-		       "on "
-		       "timeline %lld): ",
+		printf("The demotion discards %llu bytes of WAL that only this site has (after %s on timeline %lld): ",
 			(unsigned long long)bytes_after_parting(&own), lsn,
 			(long long)timeline_at_parting(&own));
 		print_since(tree, &own, &other, name);
 	}
 	if (own.twin)
-		printf("Warning: both sites have begun a timeline %lld, which pg_rewind cannot "
-		       "tell apart. "
+		printf("Warning: both sites have begun a timeline %lld, which pg_rewind cannot tell apart. "
 		       "After the demotion, run pgregentctl reinit for each member.\n",
 			(long long)own.end.timeline);
 	if (unknown.len > 0)

@@ -8,8 +8,7 @@
 #include "common/core/err.h"
 
 #define WHEN_FORMS                                                                                 \
-	"'2031-01-01 14:30:00+01', '14:30', 'yesterday 2:30 PM', 'tomorrow 03:00 Europe/Berlin', " \
-	"'10 minutes ago', 'in 2h', or the output of date"
+	"'2031-01-01 14:30:00+01', '14:30', 'yesterday 2:30 PM', 'tomorrow 03:00 Europe/Berlin', '10 minutes ago', 'in 2h', or the output of date"
 
 struct when {
 	char iso[48]; /* with its offset */

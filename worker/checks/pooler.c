@@ -100,8 +100,7 @@ static void check_clients(struct checks *ck, const struct pooler_settings *set, 
 			"the pooler admits clients without TLS, which pg_hba.conf refuses");
 	if (rule != NULL)
 		checks_found(ck->doc, FINDING_POOLER_IGNORES_HBA, self,
-			"the pooler admits clients from any address, although line %lld of "
-			"pg_hba.conf %s %s",
+			"the pooler admits clients from any address, although line %lld of pg_hba.conf %s %s",
 			(long long)json_path_int(rule, "line_number"),
 			is(rule, "rejects") ? "rejects" : "admits only",
 			json_path_or_empty(rule, "network"));
@@ -119,8 +118,7 @@ static void check_verification(struct checks *ck, const struct pooler_settings *
 		set, "server_tls_sslmode", set->sslmode != NULL ? set->sslmode : "prefer", text);
 	if (verifies(json_path_or_empty(login, "sslmode")) && !verifies(mode))
 		checks_found(ck->doc, FINDING_POOLER_UNVERIFIED, ck->g->welcome.name,
-			"the pooler connects to PostgreSQL with sslmode %s, and replication with "
-			"sslmode %s%s%s",
+			"the pooler connects to PostgreSQL with sslmode %s, and replication with sslmode %s%s%s",
 			mode, json_path_str(login, "sslmode"),
 			authority != NULL ? " and sslrootcert " : "",
 			authority != NULL ? authority : "");
@@ -151,8 +149,7 @@ static void check_pool_sizes(struct checks *ck, const struct pooler_settings *se
 		poolers * each < limit)
 		return;
 	checks_found(ck->doc, CONDITION_POOLER_CAN_EXHAUST, ck->g->welcome.name,
-		"the write ports can open %lld connections, and max_connections is %lld (poolers: "
-		"%lld, databases: %lld, roles: %lld, pool size: %lld)",
+		"the write ports can open %lld connections, and max_connections is %lld (poolers: %lld, databases: %lld, roles: %lld, pool size: %lld)",
 		(long long)(poolers * each), (long long)limit, (long long)poolers,
 		(long long)databases, (long long)roles, (long long)size);
 }

@@ -140,8 +140,7 @@ void checks_of_agent(struct checks *ck)
 	checks_of_fast_failover(ck);
 	if (backup_configured(ck->server) && ck->server->backup->set.verify_interval_s == 0)
 		checks_found(ck->doc, FINDING_BACKUPS_NOT_VERIFIED, self,
-			"backups are not verified by a restore, because backup.verify_interval is "
-			"0");
+			"backups are not verified by a restore, because backup.verify_interval is 0");
 	if (rest_is_open(ck->g->tree))
 		checks_found(ck->doc, FINDING_REST_OPEN, self,
 			"the REST API listens on %s without authentication",

@@ -267,8 +267,8 @@ static void advance(struct coordinator *c)
 		at_ms = citus_interrupt_at_ms(&c->rules, &c->list.all, &c->step);
 		c->interrupted = at_ms != 0 && now_ms >= at_ms;
 		if (c->interrupted) {
-			log_info("interrupting a change of pg_dist_node, because a primary has to "
-				 "be changed first group=%d rule=X183",
+			log_info(
+				"interrupting a change of pg_dist_node, because a primary has to be changed first group=%d rule=X183",
 				c->step.group);
 			pgc_close(&c->sql);
 		}

@@ -113,8 +113,7 @@ void findings_one_role(const json_t *section, struct buf *out)
 		const char *given = primary ? "primary" : "replica";
 		const char *other = primary ? "replica" : "primary";
 		buf_addf(out,
-			"postgresql.%s_%s is set for one role only: a %s keeps its existing "
-			"%s.conf, which may be that of a %s; set %s_%s or %s, too\n",
+			"postgresql.%s_%s is set for one role only: a %s keeps its existing %s.conf, which may be that of a %s; set %s_%s or %s, too\n",
 			file, given, other, file, given, file, other, file);
 	}
 }
@@ -149,8 +148,7 @@ void findings_sizes(const struct cluster *c, const json_t *doc, struct buf *out)
 {
 	if (c->members_omitted > 0)
 		buf_addf(out,
-			"the DCS has more than %d member keys; the others are ignored: remove "
-			"members, or keys that no agent uses\n",
+			"the DCS has more than %d member keys; the others are ignored: remove members, or keys that no agent uses\n",
 			LIMIT_MEMBERS);
 	if (c->config_unreadable)
 		buf_addf(out, CHANGE_UNREADABLE "\n", LIMIT_DCS_VALUE);

@@ -36,8 +36,8 @@ static bool by_certificates(const struct explain *ex, struct buf *out)
 	if (!store_failing(ex->store, clock_boot_ms()) ||
 		strstr(ex->store->words, CERTIFICATE_EARLY_WORDS) == NULL)
 		return false;
-	buf_adds(out, "this clock seems to be behind, because the certificate of the DCS is not "
-		      "yet valid");
+	buf_adds(out,
+		"this clock seems to be behind, because the certificate of the DCS is not yet valid");
 	return true;
 }
 

@@ -79,8 +79,7 @@ static bool find_omitted_parameter(const struct pgctx *pg, struct buf *out)
 		if (value == NULL || str_among(value, harmless) || (!too_new && pgc_knows(key)))
 			continue;
 		buf_addf(out,
-			"postgresql.authentication.%s.%s needs PostgreSQL and libpq %d, so "
-			"connections are made without it",
+			"postgresql.authentication.%s.%s needs PostgreSQL and libpq %d, so connections are made without it",
 			section, key, conninfo_word_from(key));
 		return true;
 	}

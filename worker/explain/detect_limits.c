@@ -49,8 +49,8 @@ static const char *effect_of_unreadable(const char *key)
 		const char *key, *effect;
 	} effects[] = {
 		{ "config", "members keep their last configuration, and drop no unknown slot" },
-		{ "sync", "no standby counts as synchronous, so none is promoted automatically in "
-			  "synchronous mode" },
+		{ "sync",
+			"no standby counts as synchronous, so none is promoted automatically in synchronous mode" },
 		{ "status", "maximum_lag_on_failover cannot be checked" },
 		{ "history", "check_timeline cannot be checked" },
 		{ "failsafe", "failsafe mode cannot keep the primary running" },

@@ -33,8 +33,7 @@ static const char *way_back(const struct explain *ex, const struct pg_upgrade *u
 		return "Only a backup leads back to the old version.";
 	if (pgu_way_back_lost(ex->store->c) != NULL)
 		return "There is no way back while that replica does not run with its old data.";
-	return "Until then --back returns to the kept replica, and loses all writes since the "
-	       "upgrade.";
+	return "Until then --back returns to the kept replica, and loses all writes since the upgrade.";
 }
 
 bool detect_pg_upgrade(struct explain *ex)

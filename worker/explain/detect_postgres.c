@@ -153,9 +153,7 @@ static void detect_synchronous(struct explain *ex)
 			.reason =
 				mem->sync.wait.setting_read
 					? "a standby has reported an LSN that it does not have"
-					: "the checkpointer has not read synchronous_standby_names "
-					  "yet, or a standby has reported an LSN that it does not "
-					  "have");
+					: "the checkpointer has not read synchronous_standby_names yet, or a standby has reported an LSN that it does not have");
 	if (!set->pause && !set->sync_strict && ex->store->c->sync_voter_count == 0)
 		condition_holds(&ex->conditions, CONDITION_NO_SYNCHRONOUS_STANDBY, .count = 0);
 }

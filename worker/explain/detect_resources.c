@@ -61,14 +61,11 @@ static const char *advice_for_consumer(
 	char drop[FIELD_TEXT_BYTES / 2] = "";
 	if (pg_sql_slot_peek(&ex->server->probe.facts, slot) != NULL)
 		snprintf(drop, sizeof(drop),
-			"Run SELECT pg_drop_replication_slot('%.63s') on %.63s, to remove the "
-			"placeholder that keeps the consumer from skipping changes. ",
+			"Run SELECT pg_drop_replication_slot('%.63s') on %.63s, to remove the placeholder that keeps the consumer from skipping changes. ",
 			slot,
 			ex->server->probe.facts.in_recovery ? ex->g->welcome.name : "the primary");
 	snprintf(out, FIELD_TEXT_BYTES,
-		"For a subscription, run DROP SUBSCRIPTION, empty its tables and run CREATE "
-		"SUBSCRIPTION. Stop any other consumer, and make it forget its position. %sThen "
-		"give it a new slot and a new snapshot.",
+		"For a subscription, run DROP SUBSCRIPTION, empty its tables and run CREATE SUBSCRIPTION. Stop any other consumer, and make it forget its position. %sThen give it a new slot and a new snapshot.",
 		drop);
 	return out;
 }
@@ -77,19 +74,15 @@ static const char *advice_for(
 	const struct explain *ex, const struct slot_record *lost, char out[static FIELD_TEXT_BYTES])
 {
 	if (lost->physical && settings_permanent_peek(&ex->g->set, lost->name) != NULL)
-		return "The agent keeps a slot of that name. If its client cannot continue, give "
-		       "it a new base backup, or an empty directory. This warning ends when a "
-		       "client streams from the slot, or after a day.";
+		return "The agent keeps a slot of that name. If its client cannot continue, give it a new base backup, or an empty directory. "
+		       "This warning ends when a client streams from the slot, or after a day.";
 	if (lost->physical)
-		return "Its client gets an error if WAL is missing, and then needs a new base "
-		       "backup. Declare the slot under slots, with the type physical, so that "
-		       "every member has it. Otherwise this warning ends when its client "
-		       "streams again, or after a day.";
+		return "Its client gets an error if WAL is missing, and then needs a new base backup. "
+		       "Declare the slot under slots, with the type physical, so that every member has it. "
+		       "Otherwise this warning ends when its client streams again, or after a day.";
 	if (!slot_records_blocks(ex->server, lost))
-		return "To keep the slot, declare it under slots, or turn "
-		       "postgresql.keep_logical_slots on. Then create it again, and give its "
-		       "consumer a new snapshot. If it is no longer needed, this warning ends "
-		       "after a day.";
+		return "To keep the slot, declare it under slots, or turn postgresql.keep_logical_slots on. "
+		       "Then create it again, and give its consumer a new snapshot. If it is no longer needed, this warning ends after a day.";
 	return advice_for_consumer(ex, lost->name, out);
 }
 

@@ -6,9 +6,10 @@ static void detect_superseded(struct explain *ex, enum site_standing standing)
 {
 	const struct other_site *other = &ex->server->site.other;
 	const struct member *leader = cluster_leader_peek(ex->store->c);
-	const char *how = standing == SITE_TIED ? "was promoted too, and neither promotion is "
-						  "known to be the later one"
-						: "was promoted later";
+	const char *how =
+		standing == SITE_TIED
+			? "was promoted too, and neither promotion is known to be the later one"
+			: "was promoted later";
 	AUTO(buf) reason = BUF_INIT(FIELD_TEXT_BYTES);
 	if (!ex->g->set.pause ||
 		(!member_reports_leading(leader) && ex->server->pg.role != PG_ROLE_PRIMARY)) {
@@ -17,8 +18,7 @@ static void detect_superseded(struct explain *ex, enum site_standing standing)
 		return;
 	}
 	buf_addf(&reason,
-		"maintenance mode keeps this site's primary running, although the other site, %s, "
-		"%s",
+		"maintenance mode keeps this site's primary running, although the other site, %s, %s",
 		other->name, how);
 	condition_holds(&ex->conditions, CONDITION_TWO_PRIMARY_SITES, .member = other->name,
 		.previous = ex->g->welcome.scope, .reason = buf_str(&reason));
@@ -40,8 +40,7 @@ static void detect_undemoted(struct explain *ex)
 	if (!here && !there)
 		return;
 	buf_addf(&reason,
-		"maintenance mode keeps the primary of the standby site %s running, and resuming "
-		"discards its new commits",
+		"maintenance mode keeps the primary of the standby site %s running, and resuming discards its new commits",
 		undemoted);
 	condition_holds(&ex->conditions, CONDITION_TWO_PRIMARY_SITES, .member = other->name,
 		.previous = undemoted, .reason = buf_str(&reason));
@@ -52,10 +51,10 @@ static void detect_refusal(struct explain *ex)
 	const struct other_site *other = &ex->server->site.other;
 	if (other->refuses || other->is_refused)
 		condition_holds(&ex->conditions, CONDITION_SITE_LINK_BROKEN, .member = other->name,
-			.reason = other->refuses
-					  ? "that site refuses this one's reports"
-					  : "none of its known nodes reports, and this site "
-					    "refuses an unknown client that claims to be one");
+			.reason =
+				other->refuses
+					? "that site refuses this one's reports"
+					: "none of its known nodes reports, and this site refuses an unknown client that claims to be one");
 }
 
 void detect_site_order(struct explain *ex)
@@ -77,8 +76,7 @@ void detect_site_order(struct explain *ex)
 		return;
 	if (other->role == SITE_ROLE_PRIMARY)
 		buf_addf(&reason,
-			"the other site, %s, also has a primary, although this site was promoted "
-			"later",
+			"the other site, %s, also has a primary, although this site was promoted later",
 			other->name);
 	condition_holds(&ex->conditions, CONDITION_TWO_PRIMARY_SITES, .member = other->name,
 		.previous = other->name, .reason = buf_str(&reason));

@@ -50,8 +50,8 @@ static bool why_replaced(const struct explain *ex, struct buf *out)
 		buf_addf(out, "its system identifier is %s, and this cluster's is %s",
 			remote->system_id, ex->server->system_id);
 	else if (ex->g->mem->rewind.remote_restored)
-		buf_adds(out, "it was restored from a backup, and its history lacks WAL that this "
-			      "cluster has");
+		buf_adds(out,
+			"it was restored from a backup, and its history lacks WAL that this cluster has");
 	return out->len > 0;
 }
 

@@ -127,8 +127,7 @@ static void take_rules(struct start_check *sc)
 		json_object_update_new(sc->next,
 			json_pack("{s:s,s:s}", START_FIELD_FAULT, PQgetvalue(sc->co.res, 0, 0),
 				START_FIELD_ACTION,
-				"Correct postgresql.pg_hba or postgresql.pg_ident with pgregentctl "
-				"edit-config, or else that file."));
+				"Correct postgresql.pg_hba or postgresql.pg_ident with pgregentctl edit-config, or else that file."));
 }
 
 static void take_job(struct start_check *sc)
@@ -151,8 +150,7 @@ static void check_configuration(struct explain *ex)
 		valid ? "" : err.text);
 	if (differs)
 		note_doubt(&ex->start_check,
-			"its configuration file has changes that were never tried: run "
-			"pgregentctl reload",
+			"its configuration file has changes that were never tried: run pgregentctl reload",
 			"");
 }
 

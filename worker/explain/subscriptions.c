@@ -181,26 +181,21 @@ static const char *advice_for(const char *reason)
 	static const char *const rows[][2] = {
 		{ "waits for a lock", "End the transaction of that process." },
 		{ "max_logical_replication_workers",
-			"Unless status shows workers_held, raise max_logical_replication_workers "
-			"and max_worker_processes with "
-			"pgregentctl edit-config, and run pgregentctl restart --rolling." },
+			"Unless status shows workers_held, raise max_logical_replication_workers and max_worker_processes with pgregentctl edit-config, and run pgregentctl restart --rolling." },
 		{ "connect to the publisher",
-			"Start the publisher, and let it admit every node of this cluster. Correct "
-			"a wrong address or password with ALTER SUBSCRIPTION and CONNECTION." },
+			"Start the publisher, and let it admit every node of this cluster. "
+			"Correct a wrong address or password with ALTER SUBSCRIPTION and CONNECTION." },
 		{ "is active for PID", "End that process on the publisher." },
 		{ "replication slot",
-			"If the publisher has lost the slot, a new one would skip rows. Then "
-			"disable the subscription, set its slot_name to NONE, drop it, empty its "
-			"tables, and create it again." },
+			"If the publisher has lost the slot, a new one would skip rows. "
+			"Then disable the subscription, set its slot_name to NONE, drop it, empty its tables, and create it again." },
 		{ "duplicate key",
-			"Delete or change the row of this cluster that has the same key; "
-			"the log of PostgreSQL shows the key." },
-		{ "conflict detected", "Delete or change the row of this cluster that has the same "
-				       "key; the log of PostgreSQL shows the key." },
+			"Delete or change the row of this cluster that has the same key; the log of PostgreSQL shows the key." },
+		{ "conflict detected",
+			"Delete or change the row of this cluster that has the same key; the log of PostgreSQL shows the key." },
 		{ "replicated column", "Add its missing columns as the publisher has them." },
 		{ "target relation",
-			"Create the table as the publisher has it, and then run ALTER SUBSCRIPTION "
-			"with REFRESH PUBLICATION. Without that, the table's rows are skipped." },
+			"Create the table as the publisher has it, and then run ALTER SUBSCRIPTION with REFRESH PUBLICATION. Without that, the table's rows are skipped." },
 	};
 	for (unsigned i = 0; i < ARRAY_LEN(rows); i++) {
 		if (strstr(reason, rows[i][0]) != NULL)

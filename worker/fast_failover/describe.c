@@ -46,8 +46,7 @@ bool fast_failover_is_suspended(const struct fast_failover *ff, char *out_why, s
 	else if (why == NULL && !ff->primary_serves)
 		why = "the leader's PostgreSQL is not running as a primary";
 	else if (why == NULL)
-		why = "no other member answers steadily on the UDP port that has the number of its "
-		      "REST API's port";
+		why = "no other member answers steadily on the UDP port that has the number of its REST API's port";
 	snprintf(out_why, size, "%s%s%s", member, member[0] != '\0' ? " " : "", why);
 	return true;
 }

@@ -195,8 +195,7 @@ void notify_test(struct notify *n, uint64_t request, const json_t *status)
 			json_pack("{s:s}", "error",
 				n->section != NULL
 					? "another test is in progress"
-					: "no receiver is configured: run pgregent set --notify "
-					  "URL, or add the section notify to each member's file"));
+					: "no receiver is configured: run pgregent set --notify URL, or add the section notify to each member's file"));
 		return;
 	}
 	json_auto_t *notice = notice_of_test(status);

@@ -65,9 +65,7 @@ void effective_add_settings(struct explanation *x)
 			json_object_del(x->effective, key);
 		if (row->read_first && x->timings_invalid)
 			offers_reject(x, key,
-				"one of ttl, loop_wait and retry_timeout is no number of seconds; "
-				"a "
-				"running agent keeps its previous values");
+				"one of ttl, loop_wait and retry_timeout is no number of seconds; a running agent keeps its previous values");
 	}
 	if (s->standby_cluster && s->sync_mode != SYNC_OFF)
 		offers_reject(x, "synchronous_mode", "this is a standby cluster");

@@ -194,16 +194,14 @@ static void choose_dynamic(struct explanation *x, const struct cluster *c, const
 		(x->dynamic = read_document(buf_str(&text))) != NULL) {
 		x->dynamic_source = "patroni.dynamic.json";
 		buf_adds(&x->remarks,
-			"dynamic configuration: from patroni.dynamic.json in the data "
-			"directory, which may be outdated; bootstrap.dcs is not used\n");
+			"dynamic configuration: from patroni.dynamic.json in the data directory, which may be outdated; bootstrap.dcs is not used\n");
 		return;
 	}
 	const json_t *first = json_path(x->local.tree, VALIDATE_DYNAMIC);
 	x->dynamic = json_is_object(first) ? json_deep_copy(first) : json_object();
 	buf_adds(&x->remarks,
 		json_is_object(first)
-			? "dynamic configuration: from bootstrap.dcs, which applies only to a new "
-			  "cluster\n"
+			? "dynamic configuration: from bootstrap.dcs, which applies only to a new cluster\n"
 			: "dynamic configuration: none was found, so the defaults are shown\n");
 }
 

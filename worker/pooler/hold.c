@@ -190,8 +190,7 @@ static void refuse(struct hold *h, const PGresult *rows)
 		buf_adds(&text, "the agent is shutting down, and a transaction is still open: ");
 	else
 		buf_addf(&text,
-			"a transaction through the pooler lasts longer than drain_timeout "
-			"(%lld s): ",
+			"a transaction through the pooler lasts longer than drain_timeout (%lld s): ",
 			(long long)h->pooler->set.drain_ms / 1000);
 	describe_transaction(rows, 0, &text);
 	if (PQntuples(rows) > 1)

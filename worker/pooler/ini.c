@@ -344,8 +344,7 @@ enum err_code ini_write(const struct pool *pool, struct err *err)
 	render_hba(pool, &hba);
 	if (ini.failed || users.failed || hba.failed || !ini_path(pool, path))
 		return err_set(err, ERR_LIMIT, 0,
-			"PgBouncer's configuration is larger than %d bytes, or its path is too "
-			"long",
+			"PgBouncer's configuration is larger than %d bytes, or its path is too long",
 			INI_BYTES);
 	enum err_code rc = runfile_write(dir, USERS_FILE, users.data, users.len, err);
 	if (rc == ERR_OK && hba.len > 0)

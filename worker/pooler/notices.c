@@ -160,9 +160,7 @@ void pooler_request(struct pooler *pl, uint64_t id, const json_t *body)
 		   !str_copy(notice.member, sizeof(notice.member), member) || wait_ms < 0 ||
 		   wait_ms > WAIT_MAX_MS) {
 		refuse(pl, id, 400,
-			"id must be a positive number, member a name, postmaster_start_us a "
-			"number, "
-			"and wait_ms a number from 0 to 1000");
+			"id must be a positive number, member a name, postmaster_start_us a number, and wait_ms a number from 0 to 1000");
 	} else {
 		notices_take(pl, &notice);
 		respond_within(pl, id, wait_ms);

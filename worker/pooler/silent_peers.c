@@ -60,8 +60,7 @@ json_t *silent_peers(struct pooler *pl, int local_port, int peer_port)
 	if (!survey_family(&s, AF_INET) || !survey_family(&s, AF_INET6)) {
 		if (!pl->cannot_see_sockets)
 			log_warning(
-				"could not read the state of TCP connections, so those of a lost "
-				"machine end only at their timeout: %s",
+				"could not read the state of TCP connections, so those of a lost machine end only at their timeout: %s",
 				strerror(errno));
 		pl->cannot_see_sockets = true;
 		return NULL;

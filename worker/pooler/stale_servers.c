@@ -59,9 +59,8 @@ static void warn_once(struct stale_servers *s)
 		return;
 	json_object_set_new_nocheck(s->unreadable, s->database, json_true());
 	buf_add_shown(&shown, s->database);
-	log_warning("could not check for schema changes, retrying; if clients of the pooler get "
-		    "\"cached plan must not change result type\", run pgregentctl reload "
-		    "database=%s: %s",
+	log_warning(
+		"could not check for schema changes, retrying; if clients of the pooler get \"cached plan must not change result type\", run pgregentctl reload database=%s: %s",
 		buf_str(&shown), s->co.note);
 }
 

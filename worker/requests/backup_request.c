@@ -89,8 +89,7 @@ static bool has_section(struct requests *rq, uint64_t id)
 	if (!backup_configured(rq->server))
 		refuse(rq, id, 409,
 			rq->server->backup != NULL && rq->server->backup->set.hold
-				? "backup.hold keeps it out of the repository: see pgregentctl "
-				  "status"
+				? "backup.hold keeps it out of the repository: see pgregentctl status"
 				: "its configuration has no section backup");
 	return backup_configured(rq->server);
 }
@@ -154,8 +153,8 @@ void requests_backup(struct requests *rq, uint64_t id, const json_t *body)
 		 (str_eq(action, "list") || str_eq(action, "verify") ||
 			 json_object_get(body, "type") != NULL))
 		refuse(rq, id, 409,
-			"with WAL-G only a backup without a type is supported: "
-			"run " CONTAINER_BACKUP_SCRIPT " wal-g COMMAND in the container");
+			"with WAL-G only a backup without a type is supported: run " CONTAINER_BACKUP_SCRIPT
+			" wal-g COMMAND in the container");
 	else if (!backup_scripted(rq->server) && !has_section(rq, id))
 		return;
 	else if (str_eq(action, "now"))
@@ -260,8 +259,7 @@ static void find_obstacle(const struct requests *rq, char out[static OP_TEXT_BYT
 	restore_obstacle(rq->store->c, &rq->g->set, out);
 	if (out[0] == '\0' && site_is_superseded(&rq->g->set, &rq->server->site.other))
 		snprintf(out, OP_TEXT_BYTES, "%s",
-			"this site may have no primary, because the other site was promoted: "
-			"pgregentctl status shows the ways out");
+			"this site may have no primary, because the other site was promoted: pgregentctl status shows the ways out");
 }
 
 /* The restore that the body describes, with this member to lead. False: the request was refused. */
@@ -292,8 +290,7 @@ static bool describe(struct requests *rq, uint64_t id, const json_t *body, struc
 	out->version = c->restore.version;
 	if (out->phase == RESTORE_NONE)
 		refuse(rq, id, 400,
-			"target: latest, undo, an LSN, a backup's label, or a time with its zone "
-			"is allowed");
+			"target: latest, undo, an LSN, a backup's label, or a time with its zone is allowed");
 	return out->phase != RESTORE_NONE;
 }
 

@@ -32,8 +32,7 @@ static const char *find_mistake(const json_t *body)
 	const char *text = json_path_or_empty(body, COPY_TARGET);
 	struct restore_target target;
 	if (strlen(text) >= RESTORE_TARGET_BYTES || !restore_target_parse(text, &target))
-		return "target: latest, an LSN, a backup's label, or a time with its zone is "
-		       "allowed";
+		return "target: latest, an LSN, a backup's label, or a time with its zone is allowed";
 	if (timeline != NULL && (!json_is_integer(timeline) || json_integer_value(timeline) < 0 ||
 					json_integer_value(timeline) > UINT32_MAX))
 		return "timeline: a timeline ID is allowed";
@@ -78,8 +77,7 @@ void requests_copy(struct requests *rq, uint64_t id, const json_t *body)
 		temporary_copy_start(srv);
 	} else {
 		requests_answer(rq, id, 409, API_TEXT,
-			"this member has another temporary copy: pgregentctl restore --remove-copy "
-			"removes it");
+			"this member has another temporary copy: pgregentctl restore --remove-copy removes it");
 		return;
 	}
 	respond(rq, id);

@@ -161,8 +161,7 @@ static bool describe(struct requests *rq, uint64_t id, const json_t *body, struc
 			srv->pg.name, FROM_MIN);
 	else if (to <= srv->pg.major || to < TO_MIN || to > TO_MAX)
 		snprintf(why, sizeof(why),
-			"to %lld: the data is of PostgreSQL %d, so a major version from %d on is "
-			"allowed",
+			"to %lld: the data is of PostgreSQL %d, so a major version from %d on is allowed",
 			(long long)to, srv->pg.major,
 			srv->pg.major < TO_MIN ? TO_MIN : srv->pg.major + 1);
 	else if (timeout_s < 1 || timeout_s > TIMEOUT_MAX_S)
@@ -263,8 +262,7 @@ static const char *why_not_back(const struct requests *rq, const json_t *body)
 	if (pgu_way_back_lost(c) != NULL)
 		return pgu_way_back_lost(c);
 	if (!json_is_true(json_object_get(body, "lose_writes")))
-		return "the new version is the cluster, so going back loses every write since the "
-		       "upgrade: confirm that";
+		return "the new version is the cluster, so going back loses every write since the upgrade: confirm that";
 	return NULL;
 }
 
@@ -273,9 +271,7 @@ static void back(struct requests *rq, uint64_t id, const json_t *body, struct pg
 	const char *why = pgu_is_new(&u) ? why_not_back(rq, body) : NULL;
 	bool loses = abort_loses_commits(rq);
 	if (loses && !json_is_true(json_object_get(body, "lose_writes")))
-		why = "no replica has the leader's shutdown checkpoint, so the last commits "
-		      "are lost if the leader is gone: send the request to the leader, or "
-		      "confirm that";
+		why = "no replica has the leader's shutdown checkpoint, so the last commits are lost if the leader is gone: send the request to the leader, or confirm that";
 	if (why != NULL) {
 		refuse(rq, id, 409, why);
 		return;

@@ -139,8 +139,7 @@ static void on_checked(struct co *co, void *arg)
 		return;
 	}
 	snprintf(text, sizeof(text),
-		"could not open a replication connection to %s, can not reinitialize; the data "
-		"directory is untouched: %s",
+		"could not open a replication connection to %s, can not reinitialize; the data directory is untouched: %s",
 		c->sources[c->at].name, co->result_text);
 	log_warning("%s", text);
 	requests_answer(c->rq, c->id, 503, API_TEXT, text);
@@ -160,8 +159,7 @@ void requests_reinit_checked(struct requests *rq, uint64_t id, bool force, bool 
 	char program[LIMIT_PATH], text[LIMIT_PATH + 100];
 	if (lacks_basebackup(&rq->server->pg, from_leader, program)) {
 		snprintf(text, sizeof(text),
-			"%s is not installed, can not reinitialize; the data directory is "
-			"untouched",
+			"%s is not installed, can not reinitialize; the data directory is untouched",
 			program);
 		requests_answer(rq, id, 503, API_TEXT, text);
 		return;

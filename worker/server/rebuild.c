@@ -59,8 +59,7 @@ const char *rebuild_obstacle(struct server *srv)
 		return "no host of standby_cluster.host responds as a primary";
 	return str_eq(remote->system_id, o->system_id)
 		       ? NULL
-		       : "the remote primary was replaced once more: run pgregentctl reinit "
-			 "--from-remote again";
+		       : "the remote primary was replaced once more: run pgregentctl reinit --from-remote again";
 }
 
 const char *rebuild_failure(struct server *srv, bool has_new_data)

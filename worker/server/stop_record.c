@@ -44,8 +44,7 @@ static void on_changed(struct host *h, const struct host_reply *r, void *arg)
 	(void)arg;
 	if (r->code != ANSWER_OK)
 		log_warning(
-			"could not update %s, so the next start may have to wait for the leader "
-			"key to expire: %s",
+			"could not update %s, so the next start may have to wait for the leader key to expire: %s",
 			file_name, r->text);
 }
 

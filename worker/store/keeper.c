@@ -192,8 +192,8 @@ static void run(struct store *st, const struct keeper_event *ev)
 	now_ms = clock_boot_ms();
 	enum ha_lock after = keeper_lock(&st->keeper, now_ms);
 	if (st->keeper.phase != was && st->keeper.phase == KEEPER_REGAINING)
-		log_warning("the leader key was deleted although its lease is valid: acquiring it "
-			    "again, or demoting");
+		log_warning(
+			"the leader key was deleted although its lease is valid: acquiring it again, or demoting");
 	static const char *const words[] = { "none", "held", "uncertain", "lost" };
 	int64_t until_ms = keeper_lease_until_ms(&st->keeper);
 	if (after != before && until_ms != 0)

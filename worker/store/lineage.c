@@ -71,8 +71,8 @@ void lineage_keep(struct store *st)
 	memcpy(st->lineage, line, sizeof(line));
 	if (runfile_write(st->g->welcome.runtime_dir, file_name, line, strlen(line), &err) !=
 		ERR_OK)
-		log_warning("could not record the leader key's ownership, so the next start may "
-			    "have to wait for the key to expire: %s",
+		log_warning(
+			"could not record the leader key's ownership, so the next start may have to wait for the key to expire: %s",
 			err.text);
 }
 

@@ -106,8 +106,8 @@ static void mend_leader_name(struct store *st, struct cluster *c)
 		keeper_lock(&st->keeper, clock_boot_ms()) != LOCK_HELD)
 		return;
 	if (st->mended_version != c->leader_version) {
-		log_error("the leader key has this member's lease but another value: writing this "
-			  "member's name again");
+		log_error(
+			"the leader key has this member's lease but another value: writing this member's name again");
 		struct dcs_op op = { .kind = DCS_ADOPT, .when = dcs_at(c->leader_version) };
 		st->mended_version = c->leader_version;
 		store_submit(st, &op);

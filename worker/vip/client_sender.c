@@ -45,8 +45,7 @@ static void take_failure(struct client_receiver *r, const struct http_reply *rep
 	str_copy_first_line(reason, sizeof(reason), text, strlen(text));
 	if (r->pause_ms != 0 && !r->failure_logged) {
 		log_line(reply->status == 401 || reply->status == 403 ? LOG_WARNING : LOG_INFO,
-			"could not send the connections of the virtual IP, so the member could not "
-			"wake their clients: %s member=%s status=%ld",
+			"could not send the connections of the virtual IP, so the member could not wake their clients: %s member=%s status=%ld",
 			reply->status == 501 ? "it runs an earlier release" : reason, r->name,
 			reply->status);
 		r->failure_logged = true;

@@ -76,8 +76,7 @@ static enum err_code decode_set(const json_t *body, const char *key, const struc
 		struct vip_client c;
 		if (!decode_client(json_array_get(list, i), vip, &c))
 			return err_set(err, ERR_INVAL, 0,
-				"%s[%zu]: the IPv%d address of another machine and two ports are "
-				"allowed",
+				"%s[%zu]: the IPv%d address of another machine and two ports are allowed",
 				key, i, vip->family == AF_INET ? 4 : 6);
 		if (!client_set_add(out, &c))
 			return err_set(err, ERR_NOMEM, 0, "out of memory");

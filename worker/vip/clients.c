@@ -74,8 +74,7 @@ static void scan_connections(struct vip *v)
 	bool listed = tcp_table_visit(&query);
 	if (!cl->warned && (!listed || s.incomplete)) {
 		log_warning(
-			"could not list all connections of the virtual IP, so some clients will "
-			"notice a move late: %s listed=%u",
+			"could not list all connections of the virtual IP, so some clients will notice a move late: %s listed=%u",
 			listed ? "there are too many" : strerror(errno), s.set.count);
 		cl->warned = true;
 	}

@@ -68,8 +68,8 @@ static void take_state(struct vip *v, const struct msg_vip *state)
 
 static void take_lapse(struct vip *v)
 {
-	log_warning("the virtual IP has disappeared from this machine, probably because the agent "
-		    "was stalled address=%s",
+	log_warning(
+		"the virtual IP has disappeared from this machine, probably because the agent was stalled address=%s",
 		v->set.address);
 	vip_take_lapse(&v->lease);
 	stale_page(v->g);

@@ -132,8 +132,8 @@ static void save_id(struct vip *v)
 	if (str_format(line, sizeof(line), "%s %lld", v->store->boot_id, (long long)v->saved_id) &&
 		runfile_write(v->g->welcome.runtime_dir, ID_FILE, line, strlen(line), &err) !=
 			ERR_OK)
-		log_warning("could not record this member's ID for the virtual IP, so the next "
-			    "worker may have to wait for the address: %s",
+		log_warning(
+			"could not record this member's ID for the virtual IP, so the next worker may have to wait for the address: %s",
 			err.text);
 }
 

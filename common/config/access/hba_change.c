@@ -59,15 +59,13 @@ enum err_code hba_change_add(json_t *config, const char *rule, struct err *err)
 	if (added == NULL || strpbrk(rule, "\r\n") != NULL || str_ends(rule, "\\") ||
 		!hba_same_rule(rule, rule))
 		return err_set(err, ERR_INVAL, 0,
-			"one line of pg_hba.conf is allowed, such as \"hostssl shop shop "
-			"10.0.0.0/24 scram-sha-256\"");
+			"one line of pg_hba.conf is allowed, such as \"hostssl shop shop 10.0.0.0/24 scram-sha-256\"");
 	if (check_syntax(rule, SCHEMA_PG_HBA, err) != ERR_OK)
 		return err->code;
 	if (general == NULL)
 		return err_set(err, ERR_STATE, 0,
-			"the dynamic configuration has no list postgresql.pg_hba, so this rule "
-			"would "
-			"replace all of pg_hba.conf. Put the present rules into that list first");
+			"the dynamic configuration has no list postgresql.pg_hba, so this rule would replace all of pg_hba.conf. "
+			"Put the present rules into that list first");
 	for (unsigned i = 0; i < HBA_LISTS; i++) {
 		json_auto_t *lines = hba_lines(list_of(config, hba_lists[i]));
 		if (lines == NULL || find_rule(lines, rule) < json_array_size(lines))
@@ -143,8 +141,7 @@ static enum err_code check_list(const json_t *tree, const json_t *before, const 
 	if (lines == NULL && old != NULL && str_eq(key, "pg_hba") && list_of(tree, key) == NULL &&
 		dynamic_bool(json_object_get(tree, "pooler"), "use_pg_hba", false))
 		return err_set(err, ERR_INVAL, 0,
-			"postgresql.pg_hba must remain a list of rules, or the poolers admit no "
-			"client");
+			"postgresql.pg_hba must remain a list of rules, or the poolers admit no client");
 	if (lines == NULL || !differs(before, after, key))
 		return ERR_OK;
 	for (size_t i = 0; i < json_array_size(lines); i++) {
@@ -158,8 +155,8 @@ static enum err_code check_list(const json_t *tree, const json_t *before, const 
 	if (old_members[0] == '\0' || json_array_size(missing) == 0)
 		return ERR_OK;
 	return err_set(err, ERR_STATE, 0,
-		"postgresql.%s must begin with \"%s\" while an earlier release runs on %.100s, "
-		"which does not add the nodes' rules. Run pgregentctl upgrade there first",
+		"postgresql.%s must begin with \"%s\" while an earlier release runs on %.100s, which does not add the nodes' rules. "
+		"Run pgregentctl upgrade there first",
 		key, line_at(missing, 0), old_members);
 }
 
@@ -233,9 +230,7 @@ static void warn_of_agent(const struct comparison *c, const json_t *postgresql)
 	bool may_use_ipv6 = login.way == HBA_TCP && (listen[0] == '*' || listen[0] == 'l');
 	if (is_shut_out(c, login) && !(may_use_ipv6 && hba_admits(c->lines, &over_ipv6) != HBA_NO))
 		buf_addf(c->out,
-			"postgresql.%s does not admit the superuser %s, so the agents cannot log "
-			"in "
-			"to PostgreSQL\n",
+			"postgresql.%s does not admit the superuser %s, so the agents cannot log in to PostgreSQL\n",
 			c->key,
 			by_socket		? "at the Unix socket"
 			: login.address != NULL ? "from 127.0.0.1"

@@ -146,8 +146,7 @@ static void add_bootstrap(struct container *c)
 	for (unsigned i = 0; i < ARRAY_LEN(owners) && password != NULL && admin != NULL; i++) {
 		if (str_eq(admin, owners[i] != NULL ? owners[i] : defaults[i]))
 			container_wrong(c,
-				"PGUSER_ADMIN=%s is a role that the agent uses, and its password "
-				"would change: choose another name",
+				"PGUSER_ADMIN=%s is a role that the agent uses, and its password would change: choose another name",
 				admin);
 	}
 	if (locale == NULL)
@@ -192,9 +191,7 @@ static void add_memory(struct container *c)
 			json_sprintf("%lldMB", (long long)c->host->memory_mb / (pod ? 5 : 4)));
 	if (c->host->shm_mb >= 0 && c->host->shm_mb <= 64)
 		buf_addf(c->notes,
-			"/dev/shm has %lld MB: parallel queries need more and then fail with "
-			"\"could not resize shared memory segment\"; use docker run --shm-size=1g, "
-			"or shm_size in a compose file\n",
+			"/dev/shm has %lld MB: parallel queries need more and then fail with \"could not resize shared memory segment\"; use docker run --shm-size=1g, or shm_size in a compose file\n",
 			(long long)c->host->shm_mb);
 }
 
@@ -288,8 +285,7 @@ static void tell_unknown(struct container *c)
 					*e + (known ? 0 : strlen(families[f])), users[u]);
 			if (!known)
 				container_wrong(c,
-					"%.*s is not known: %s goes before SUPERUSER, "
-					"STANDBY and ADMIN",
+					"%.*s is not known: %s goes before SUPERUSER, STANDBY and ADMIN",
 					(int)strcspn(*e, "="), *e, families[f]);
 		}
 	}

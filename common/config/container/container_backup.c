@@ -23,8 +23,7 @@ static void need_program(struct container *c, const char *program, const char *v
 	char path[LIMIT_PATH];
 	if (!program_find(NULL, program, path, sizeof(path)))
 		container_wrong(c,
-			"%s is set, but this image has no %s: docs/by-hand/container.md says "
-			"how to add it",
+			"%s is set, but this image has no %s: docs/by-hand/container.md says how to add it",
 			variable, program);
 }
 
@@ -75,8 +74,8 @@ static void check_schedule(struct container *c)
 		check_number(c, "BACKUP_NUM_TO_RETAIN");
 		if (!cron_parse(text, &schedule))
 			container_wrong(c,
-				"BACKUP_SCHEDULE=%.80s: five fields as in a crontab "
-				"(" DEFAULT_SCHEDULE "), or off, are allowed",
+				"BACKUP_SCHEDULE=%.80s: five fields as in a crontab (" DEFAULT_SCHEDULE
+				"), or off, are allowed",
 				text);
 		return;
 	}
@@ -122,10 +121,7 @@ enum err_code container_check_archive(char *const *env, const json_t *tree, stru
 		container_var(env, "WAL_BUCKET_SCOPE_SUFFIX") != NULL)
 		return ERR_OK;
 	return err_set(err, ERR_INVAL, 0,
-		"%s: all Citus groups have the same scope, and would overwrite each other's WAL; "
-		"set "
-		"WAL_BUCKET_SCOPE_SUFFIX to another value for each group, -%d for example, or name "
-		"the present archive in WALG_S3_PREFIX",
+		"%s: all Citus groups have the same scope, and would overwrite each other's WAL; set WAL_BUCKET_SCOPE_SUFFIX to another value for each group, -%d for example, or name the present archive in WALG_S3_PREFIX",
 		variable, (int)citus_group_of(tree));
 }
 
@@ -148,8 +144,7 @@ static json_t *recovery(struct container *c)
 	if (time != NULL) {
 		if (!has_zone(time))
 			container_wrong(c,
-				"CLONE_TARGET_TIME=%s: a time with its zone is allowed, "
-				"2031-01-01 03:00:00+01:00 for example",
+				"CLONE_TARGET_TIME=%s: a time with its zone is allowed, 2031-01-01 03:00:00+01:00 for example",
 				time);
 		json_object_set_new(r, "recovery_target_time", json_string(time));
 	}
@@ -179,23 +174,20 @@ static void add_clone(struct container *c)
 	json_object_set_new(section, "recovery_conf", recovery(c));
 	if (str_eq(method, "CLONE_WITH_PGBACKREST")) {
 		if (container_var(c->env, "CLONE_PGBACKREST_STANZA") == NULL)
-			container_wrong(c, "CLONE_PGBACKREST_STANZA is not set, and "
-					   "CLONE_METHOD=CLONE_WITH_PGBACKREST needs it");
+			container_wrong(c,
+				"CLONE_PGBACKREST_STANZA is not set, and CLONE_METHOD=CLONE_WITH_PGBACKREST needs it");
 		need_program(c, "pgbackrest", "CLONE_METHOD");
 	} else if (str_eq(method, "CLONE_WITH_WALE") || str_eq(method, "CLONE_WITH_WALG")) {
 		const char *place = first_set(c, "CLONE_");
 		if (place == NULL || (str_ends(place, "_BUCKET") &&
 					     container_var(c->env, "CLONE_SCOPE") == NULL))
 			container_wrong(c,
-				"CLONE_METHOD=%s needs the location of the backup: "
-				"CLONE_WALG_S3_PREFIX for example, or CLONE_WAL_S3_BUCKET and "
-				"CLONE_SCOPE",
+				"CLONE_METHOD=%s needs the location of the backup: CLONE_WALG_S3_PREFIX for example, or CLONE_WAL_S3_BUCKET and CLONE_SCOPE",
 				method);
 		need_program(c, "wal-g", "CLONE_METHOD");
 	} else {
 		container_wrong(c,
-			"CLONE_METHOD=%s: CLONE_WITH_WALG, CLONE_WITH_PGBACKREST or "
-			"CLONE_WITH_BASEBACKUP is allowed",
+			"CLONE_METHOD=%s: CLONE_WITH_WALG, CLONE_WITH_PGBACKREST or CLONE_WITH_BASEBACKUP is allowed",
 			method);
 	}
 }
@@ -208,8 +200,8 @@ static void add_standby_archive(struct container *c)
 	/* Without its archive it would become a new cluster that takes writes. */
 	if (container_var(c->env, "STANDBY_WAL_SWIFT_BUCKET") != NULL ||
 		container_var(c->env, "STANDBY_WALE_SWIFT_PREFIX") != NULL)
-		container_wrong(c, "STANDBY_WAL_SWIFT_BUCKET, STANDBY_WALE_SWIFT_PREFIX: Swift is "
-				   "not supported");
+		container_wrong(c,
+			"STANDBY_WAL_SWIFT_BUCKET, STANDBY_WALE_SWIFT_PREFIX: Swift is not supported");
 	if (place == NULL || !str_format(variable, sizeof(variable), "STANDBY_%s", place))
 		return;
 	if (str_ends(place, "_BUCKET") && container_var(c->env, "STANDBY_SCOPE") == NULL)

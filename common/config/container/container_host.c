@@ -140,8 +140,7 @@ static enum err_code name_user(struct err *err)
 	if (mkdir(USERS_DIR, 0755) < 0 && errno != EEXIST)
 		return err_set(err, ERR_SYS, errno,
 			"user %u has no name here, and " USERS_DIR
-			" cannot be created to give it one (a read-only container needs --tmpfs "
-			"/run)",
+			" cannot be created to give it one (a read-only container needs --tmpfs /run)",
 			uid);
 	AUTO_FD fd = open(
 		USERS_DIR "/passwd", O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW | O_CLOEXEC, 0644);
@@ -155,8 +154,8 @@ static enum err_code make_socket_dir(struct err *err)
 {
 	if ((mkdir(SOCKET_DIR, 0755) < 0 && errno != EEXIST) || access(SOCKET_DIR, W_OK) < 0)
 		return err_set(err, ERR_SYS, errno,
-			SOCKET_DIR " for PostgreSQL's socket cannot be written (a read-only "
-				   "container needs --tmpfs /run)");
+			SOCKET_DIR
+			" for PostgreSQL's socket cannot be written (a read-only container needs --tmpfs /run)");
 	return ERR_OK;
 }
 
@@ -180,8 +179,7 @@ enum err_code container_check_data_dir(const char *data_dir, struct err *err)
 	bool own = stat(at, &st) == 0;
 	if (own && st.st_uid != geteuid())
 		return err_set(err, ERR_DENIED, 0,
-			"data directory %s belongs to user %u, and PostgreSQL runs as %u: chown -R "
-			"%u it, or start the container with --user %u",
+			"data directory %s belongs to user %u, and PostgreSQL runs as %u: chown -R %u it, or start the container with --user %u",
 			at, st.st_uid, geteuid(), geteuid(), st.st_uid);
 	while (!own && stat(at, &st) < 0) {
 		char *slash = strrchr(at, '/');
@@ -191,8 +189,7 @@ enum err_code container_check_data_dir(const char *data_dir, struct err *err)
 	}
 	if (access(at, W_OK) < 0)
 		return err_set(err, ERR_DENIED, 0,
-			"data directory %s cannot be created: user %u may not write to %s, which "
-			"belongs to user %u (chown %u the volume, or set fsGroup in a pod)",
+			"data directory %s cannot be created: user %u may not write to %s, which belongs to user %u (chown %u the volume, or set fsGroup in a pod)",
 			data_dir, geteuid(), at, st.st_uid, geteuid());
 	return own ? mend_mode(at, st.st_mode, err) : ERR_OK;
 }
@@ -223,8 +220,7 @@ static enum err_code check_version(const char *data_dir, const char *bin_dir, st
 		access(path, F_OK) == 0)
 		return ERR_OK;
 	return err_set(err, ERR_INVAL, 0,
-		"data directory %s is from PostgreSQL %.*s, and this image has %.*s: use an image "
-		"with PG_MAJOR=%.*s, or upgrade the data with pg_upgrade",
+		"data directory %s is from PostgreSQL %.*s, and this image has %.*s: use an image with PG_MAJOR=%.*s, or upgrade the data with pg_upgrade",
 		data_dir, data_len, data, has_len, has, data_len, data);
 }
 
@@ -238,8 +234,8 @@ static enum err_code check_spilo_data(const char *data_dir, struct err *err)
 		access(data_dir, F_OK) == 0 || access(SPILO_DATA "/PG_VERSION", F_OK) < 0)
 		return ERR_OK;
 	return err_set(err, ERR_INVAL, 0,
-		"PGROOT leads to the data directory %s, which does not exist, and Spilo's data is "
-		"in " SPILO_DATA ": set PGDATA to one of the two",
+		"PGROOT leads to the data directory %s, which does not exist, and Spilo's data is in " SPILO_DATA
+		": set PGDATA to one of the two",
 		data_dir);
 }
 

@@ -81,14 +81,11 @@ static void tell_conditional(struct container *c)
 		buf_adds(c->notes, "USE_ADMIN has no effect without PGPASSWORD_ADMIN\n");
 	if (container_var(c->env, "KUBERNETES_ROLE_LABEL") != NULL &&
 		container_var(c->env, "DCS_ENABLE_KUBERNETES_API") == NULL)
-		buf_adds(c->notes, "KUBERNETES_ROLE_LABEL is ignored without "
-				   "DCS_ENABLE_KUBERNETES_API: pods get no role label, so no "
-				   "Service follows the leader\n");
+		buf_adds(c->notes,
+			"KUBERNETES_ROLE_LABEL is ignored without DCS_ENABLE_KUBERNETES_API: pods get no role label, so no Service follows the leader\n");
 	if (is_value(c, "USE_OLD_LOCALES", true))
 		container_wrong(c,
-			"USE_OLD_LOCALES is true, and this image sorts text differently than "
-			"Ubuntu 18.04, which corrupts indexes: stop all clients, start without the "
-			"variable, and run REINDEX in each database");
+			"USE_OLD_LOCALES is true, and this image sorts text differently than Ubuntu 18.04, which corrupts indexes: stop all clients, start without the variable, and run REINDEX in each database");
 }
 
 bool container_under_operator(char *const *env)
@@ -162,8 +159,8 @@ static void amend_archive(const json_t *stored, json_t *parameters, struct buf *
 		(!value_parse_setting_bool(buf_str(&mode), &on) || !on))
 		return;
 	json_object_set_new(parameters, "archive_command", json_string("/bin/true"));
-	buf_adds(notes, "WAL is not archived and no backup is taken: archive_mode is on without an "
-			"archive, so archive_command is /bin/true\n");
+	buf_adds(notes,
+		"WAL is not archived and no backup is taken: archive_mode is on without an archive, so archive_command is /bin/true\n");
 }
 
 /* The local configuration would override the dynamic one, where Spilo has these two. */
@@ -212,8 +209,5 @@ void container_amend(char *const *env, const json_t *dynamic, json_t *pg, struct
 				"no_leader", 1));
 	if (from_spilo && params_get(parameters, "shared_preload_libraries") == NULL)
 		buf_adds(notes,
-			"this cluster is from Spilo, and shared_preload_libraries is not set: "
-			"pg_cron runs no jobs, and pg_stat_statements, timescaledb, "
-			"pg_stat_kcache, "
-			"pgextwlist, set_user, pg_auth_mon and bg_mon do not work\n");
+			"this cluster is from Spilo, and shared_preload_libraries is not set: pg_cron runs no jobs, and pg_stat_statements, timescaledb, pg_stat_kcache, pgextwlist, set_user, pg_auth_mon and bg_mon do not work\n");
 }

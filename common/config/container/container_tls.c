@@ -98,8 +98,8 @@ void container_amend_tls(char *const *env, bool from_spilo, json_t *parameters, 
 	json_object_update_new(parameters, json_pack("{s:s,s:s,s:s}", "ssl", "on", "ssl_cert_file",
 						   cert.path, "ssl_key_file", key.path));
 	if (!container_under_operator(env) && container_var(env, "ALLOW_NOSSL") == NULL)
-		buf_adds(notes, "unlike in Spilo, the default pg_hba.conf accepts connections "
-				"without TLS: set ALLOW_NOSSL=false to refuse them\n");
+		buf_adds(notes,
+			"unlike in Spilo, the default pg_hba.conf accepts connections without TLS: set ALLOW_NOSSL=false to refuse them\n");
 }
 
 /* ---- before the first start ---- */
@@ -149,9 +149,7 @@ static enum err_code create_named_pair(char *const *env, struct err *err)
 		return ERR_OK;
 	unlink(key.path);
 	return err_set(err, why.code, 0,
-		"SSL_CERTIFICATE_FILE %s does not exist, and a self-signed certificate could not "
-		"be "
-		"created there: %s",
+		"SSL_CERTIFICATE_FILE %s does not exist, and a self-signed certificate could not be created there: %s",
 		cert.path, why.text);
 }
 
@@ -174,7 +172,6 @@ enum err_code container_write_tls(char *const *env, struct err *err)
 	if (self_sign(cert, key, &why) == ERR_OK || !container_under_operator(env))
 		return ERR_OK;
 	return err_set(err, why.code, 0,
-		"could not create a self-signed certificate in %s: %s; set SSL_CERTIFICATE_FILE "
-		"and SSL_PRIVATE_KEY_FILE",
+		"could not create a self-signed certificate in %s: %s; set SSL_CERTIFICATE_FILE and SSL_PRIVATE_KEY_FILE",
 		in_default_dir(env, "").path, why.text);
 }

@@ -64,8 +64,7 @@ static void keep_store(struct local_config *c, const json_t *old)
 	if (now == NULL || was == NULL || strcmp(now, was) == 0)
 		return;
 	buf_addf(&c->notes,
-		"%s: a change of the DCS takes effect at the next start of the agent; %s stays in "
-		"use\n",
+		"%s: a change of the DCS takes effect at the next start of the agent; %s stays in use\n",
 		now, was);
 	for (unsigned i = 0; i < store_name_count; i++) {
 		const json_t *section = json_object_get(old, store_names[i].name);
@@ -81,8 +80,8 @@ static void keep_citus(struct local_config *c, const json_t *old)
 	const json_t *was = json_object_get(old, "citus");
 	if (!citus_differs(c->tree, old))
 		return;
-	buf_adds(&c->notes, "citus: a change of this section takes effect at the next start of the "
-			    "agent\n");
+	buf_adds(&c->notes,
+		"citus: a change of this section takes effect at the next start of the agent\n");
 	json_object_del(c->tree, "citus");
 	if (was != NULL)
 		put(c->tree, "citus", was);

@@ -231,8 +231,8 @@ static void admit_members(json_t *postgresql, const json_t *own, json_t *omitted
 			json_array_insert(rules, i, json_array_get(more, i));
 	}
 	json_array_append_new(omitted,
-		json_sprintf("logins of %s with a password over TLS or the Unix socket: rules for "
-			     "the new nodes come first in pg_hba",
+		json_sprintf(
+			"logins of %s with a password over TLS or the Unix socket: rules for the new nodes come first in pg_hba",
 			superuser));
 }
 

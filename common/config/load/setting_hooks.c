@@ -36,8 +36,8 @@ READ(slot_wal_budget)
 	s->slot_wal_budget_bytes = allowed ? mb * row->field.scale : 0;
 	if (allowed || value == NULL || json_is_null(value) || !from->warns)
 		return;
-	log_warning("dynamic configuration: slot_wal_budget: \"%s\" is not allowed (a size of at "
-		    "least %lldMB, such as 10GB, or null), slots are not limited",
+	log_warning(
+		"dynamic configuration: slot_wal_budget: \"%s\" is not allowed (a size of at least %lldMB, such as 10GB, or null), slots are not limited",
 		json_text(value, text, sizeof(text)) ? text : "", (long long)row->min);
 }
 

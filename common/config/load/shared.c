@@ -53,9 +53,7 @@ enum err_code shared_check_names(const char *key, const json_t *names, struct er
 		count++) {
 		if (!shared_is_host_name(name))
 			return err_set(err, ERR_INVAL, 0,
-				"%s \"%.80s\": host names and IP addresses are allowed, with "
-				"commas "
-				"between them",
+				"%s \"%.80s\": host names and IP addresses are allowed, with commas between them",
 				key, str_is_one_line(name) ? name : "?");
 	}
 	if (all.failed || count > SHARED_NAMES_MAX)

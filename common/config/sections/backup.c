@@ -35,8 +35,7 @@ static enum err_code read_endpoint(
 	if (strchr(address, '/') != NULL ||
 		!local_split_address(address, 443, host, sizeof(host), &port))
 		return err_set(err, ERR_INVAL, 0,
-			"%s.s3.endpoint \"%.200s\": HOST or HOST:PORT of a server with TLS is "
-			"allowed",
+			"%s.s3.endpoint \"%.200s\": HOST or HOST:PORT of a server with TLS is allowed",
 			at, text);
 	snprintf(port_text, sizeof(port_text), "%d", port);
 	set_option(out, "repo1-s3-endpoint", host);
@@ -86,8 +85,7 @@ static enum err_code read_options(
 			allowed = allowed && !str_starts(name, reserved[i]);
 		if (!allowed)
 			return err_set(err, ERR_INVAL, 0,
-				"%s.options \"%.80s\" is not allowed: it is not an option of "
-				"pgBackRest, or the agent depends on its value",
+				"%s.options \"%.80s\" is not allowed: it is not an option of pgBackRest, or the agent depends on its value",
 				at, str_is_one_line(name) ? name : "");
 		if (json_is_null(value) || !json_text(value, text, sizeof(text)))
 			return err_set(err, ERR_INVAL, 0,
@@ -218,9 +216,7 @@ static enum err_code read_source(const json_t *tree, struct backup_settings *out
 	if (!str_copy(out->source_target, sizeof(out->source_target), to) ||
 		!restore_target_parse(out->source_target, &target))
 		return err_set(err, ERR_INVAL, 0,
-			"%s.to \"%.80s\": latest, an LSN, a backup's label, or a time with its "
-			"zone is allowed, such "
-			"as 2031-01-01 03:00:00+01:00",
+			"%s.to \"%.80s\": latest, an LSN, a backup's label, or a time with its zone is allowed, such as 2031-01-01 03:00:00+01:00",
 			at, to);
 	if (read_source_choices(json_object_get(tree, "backup"), out, err) != ERR_OK)
 		return err->code;
@@ -231,8 +227,7 @@ static enum err_code read_source(const json_t *tree, struct backup_settings *out
 		rc = read_stanza(stanza != NULL ? stanza : out->own.stanza, at, &out->source, err);
 	if (rc == ERR_OK && same_stanza(&out->own, &out->source))
 		return err_set(err, ERR_INVAL, 0,
-			"%s names the stanza %s, into which the new cluster would archive: set "
-			"backup.stanza or backup.repository to another one",
+			"%s names the stanza %s, into which the new cluster would archive: set backup.stanza or backup.repository to another one",
 			at, out->own.stanza);
 	return rc;
 }
@@ -267,8 +262,7 @@ enum err_code backup_settings_read(const json_t *tree, struct backup_settings *o
 		return ERR_OK;
 	if (rival != NULL)
 		return err_set(err, ERR_INVAL, 0,
-			"postgresql.parameters.%s is not allowed beside the section backup, which "
-			"sets it: remove one of the two",
+			"postgresql.parameters.%s is not allowed beside the section backup, which sets it: remove one of the two",
 			rival);
 	*out = (struct backup_settings){ .own.options = json_pack("{s:s,s:s,s:s,s:s}",
 						 "repo1-bundle", "y", "compress-type", "zst",
@@ -302,9 +296,7 @@ enum err_code backup_find_program(const char *named, char out[static LIMIT_PATH]
 	if (named != NULL || program_find(NULL, "pgbackrest", out, LIMIT_PATH))
 		return ERR_OK;
 	return err_set(err, ERR_NOTFOUND, 0,
-		"the section backup needs the program pgbackrest, which is not in PATH: install "
-		"the "
-		"package pgbackrest, or set backup.program");
+		"the section backup needs the program pgbackrest, which is not in PATH: install the package pgbackrest, or set backup.program");
 }
 
 json_t *backup_source_request(const struct backup_settings *set)

@@ -192,8 +192,7 @@ enum err_code tls_priorities(const char *ciphers, char out[static TLS_PRIORITIES
 	uint32_t set = apply(ciphers, unknown);
 	if (set == 0)
 		return err_set(err, ERR_INVAL, 0,
-			"restapi.ciphers \"%s\": no cipher is left; expected OpenSSL's suite names "
-			"and words such as HIGH, ECDHE+AESGCM, !SHA1",
+			"restapi.ciphers \"%s\": no cipher is left; expected OpenSSL's suite names and words such as HIGH, ECDHE+AESGCM, !SHA1",
 			ciphers);
 	buf_adds(&b, "NONE:+VERS-TLS1.3:+VERS-TLS1.2:+COMP-NULL:+SIGN-ALL:+GROUP-ALL:+CTYPE-X509"
 		     ":+AEAD");

@@ -38,13 +38,11 @@ enum err_code citus_check(const json_t *tree, struct err *err)
 	 */
 	if (citus_group_of(tree) < 0)
 		return err_set(err, ERR_INVAL, 0,
-			"citus.group is missing or invalid: 0 for the coordinator, or the number "
-			"of a worker group up to %d, is allowed",
+			"citus.group is missing or invalid: 0 for the coordinator, or the number of a worker group up to %d, is allowed",
 			INT32_MAX);
 	if (database == NULL || strlen(database) >= LIMIT_SLOT_NAME)
 		return err_set(err, ERR_INVAL, 0,
-			"citus.database is missing or too long: the name of a database with 1 to "
-			"%d bytes is allowed",
+			"citus.database is missing or too long: the name of a database with 1 to %d bytes is allowed",
 			LIMIT_SLOT_NAME - 1);
 	for (unsigned i = 0; i < sizeof(excluded) / sizeof(excluded[0]); i++) {
 		if (json_is_object(json_object_get(tree, excluded[i])))

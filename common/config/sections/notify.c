@@ -37,13 +37,11 @@ enum err_code notify_settings_read(const json_t *tree, struct notify_settings *o
 			err, ERR_INVAL, 0, "notify needs exactly one of secret_url and command");
 	if (url != NULL && !is_url(json_string_value(url)))
 		return err_set(err, ERR_INVAL, 0,
-			"notify.secret_url: an http:// or https:// URL is allowed, in ASCII, "
-			"without blanks, and of less than %d bytes",
+			"notify.secret_url: an http:// or https:// URL is allowed, in ASCII, without blanks, and of less than %d bytes",
 			NOTIFY_URL_BYTES);
 	if (command != NULL && !is_program(json_string_value(command)))
 		return err_set(err, ERR_INVAL, 0,
-			"notify.command: the absolute path of a program is allowed, without "
-			"arguments");
+			"notify.command: the absolute path of a program is allowed, without arguments");
 	*out = (struct notify_settings){ json_string_value(url), json_string_value(command) };
 	return ERR_OK;
 }

@@ -36,8 +36,7 @@ static enum err_code check_parameters(json_t *parameters, struct err *err)
 		if (name[0] == '\0' ||
 			name[strspn(name, "abcdefghijklmnopqrstuvwxyz0123456789_")] != '\0')
 			return err_set(err, ERR_INVAL, 0,
-				"pooler.parameters \"%.80s\": the name of a PgBouncer setting is "
-				"allowed, in small letters",
+				"pooler.parameters \"%.80s\": the name of a PgBouncer setting is allowed, in small letters",
 				buf_str(&shown));
 		for (unsigned i = 0; i < ARRAY_LEN(reserved); i++) {
 			if (str_eq(name, reserved[i]))
@@ -47,9 +46,7 @@ static enum err_code check_parameters(json_t *parameters, struct err *err)
 		}
 		if (!json_is_null(value) && !pooler_parameter_text(value, text))
 			return err_set(err, ERR_INVAL, 0,
-				"pooler.parameters.%.80s: a number, a Boolean or one line of at "
-				"most "
-				"%d bytes is allowed",
+				"pooler.parameters.%.80s: a number, a Boolean or one line of at most %d bytes is allowed",
 				name, LIMIT_PATH - 1);
 	}
 	return ERR_OK;
@@ -73,8 +70,7 @@ static enum err_code read_listen(struct pooler_settings *set, enum pool_kind kin
 			err, ERR_INVAL, 0, "pooler.%s \"%s\": host:port is allowed", key, text);
 	if (kind == POOL_READ && *port == set->listen[POOL_WRITE].port)
 		return err_set(err, ERR_INVAL, 0,
-			"pooler.read_listen \"%s\": a port other than that of pooler.listen is "
-			"allowed",
+			"pooler.read_listen \"%s\": a port other than that of pooler.listen is allowed",
 			text);
 	return ERR_OK;
 }
@@ -89,15 +85,13 @@ static enum err_code read_login(const json_t *tree, struct pooler_settings *set,
 	{
 		if (json_is_string(value) && !str_is_one_line(json_string_value(value)))
 			return err_set(err, ERR_INVAL, 0,
-				"pooler.authentication.%.40s contains a control character: only "
-				"printable characters are allowed",
+				"pooler.authentication.%.40s contains a control character: only printable characters are allowed",
 				key);
 	}
 	set->by_certificate = str_eq_nocase(json_path_str(login, "method"), "cert");
 	if (set->by_certificate && (set->sslcert == NULL || set->sslkey == NULL))
 		return err_set(err, ERR_INVAL, 0,
-			"pooler.authentication.method \"cert\": only password is allowed without "
-			"sslcert and sslkey");
+			"pooler.authentication.method \"cert\": only password is allowed without sslcert and sslkey");
 	if (set->password == NULL)
 		return err_set(err, ERR_INVAL, 0, "pooler.authentication.password is not defined.");
 	if (strlen(set->password) > PASSWORD_MAX)
@@ -111,8 +105,7 @@ static enum err_code read_login(const json_t *tree, struct pooler_settings *set,
 	}
 	if (!own)
 		return err_set(err, ERR_INVAL, 0,
-			"pooler.authentication.username \"%.80s\": a name of at most %d bytes is "
-			"allowed that is neither pgbouncer nor a role of postgresql.authentication",
+			"pooler.authentication.username \"%.80s\": a name of at most %d bytes is allowed that is neither pgbouncer nor a role of postgresql.authentication",
 			set->user, ROLE_NAME_MAX);
 	return ERR_OK;
 }
@@ -192,6 +185,5 @@ enum err_code pooler_find_program(const json_t *tree, char out[static LIMIT_PATH
 		program_find("/usr/sbin", "pgbouncer", out, LIMIT_PATH))
 		return ERR_OK;
 	return err_set(err, ERR_NOTFOUND, 0,
-		"the section pooler needs the program pgbouncer, which is neither in PATH nor in "
-		"/usr/sbin: install the package pgbouncer, or set pooler.program");
+		"the section pooler needs the program pgbouncer, which is neither in PATH nor in /usr/sbin: install the package pgbouncer, or set pooler.program");
 }

@@ -22,8 +22,7 @@ static enum err_code read_address(const json_t *section, struct vip_settings *ou
 	if (inet_pton(family, text, &ip) != 1 || !vip_is_unicast(family, ip.s6_addr) ||
 		inet_ntop(family, &ip, out->address, sizeof(out->address)) == NULL)
 		return err_set(err, ERR_INVAL, 0,
-			"vip.address \"%.80s\": a free IPv4 or IPv6 address of the members' subnet "
-			"is allowed, without a prefix length or port",
+			"vip.address \"%.80s\": a free IPv4 or IPv6 address of the members' subnet is allowed, without a prefix length or port",
 			text);
 	return ERR_OK;
 }
@@ -38,8 +37,7 @@ static enum err_code read_section(const json_t *tree, struct vip_settings *out, 
 	if (!str_is_one_line(interface) ||
 		!str_copy(out->interface, sizeof(out->interface), interface))
 		return err_set(err, ERR_INVAL, 0,
-			"vip.interface: the name of a network interface is allowed, of at most %zu "
-			"bytes",
+			"vip.interface: the name of a network interface is allowed, of at most %zu bytes",
 			sizeof(out->interface) - 1);
 	out->follows_pooler = str_eq_nocase(follows, "pooler");
 	if (follows != NULL && !out->follows_pooler && !str_eq_nocase(follows, "leader"))
@@ -48,8 +46,7 @@ static enum err_code read_section(const json_t *tree, struct vip_settings *out, 
 			str_is_one_line(follows) ? follows : "");
 	if (out->follows_pooler && json_object_size(json_object_get(tree, "pooler")) == 0)
 		return err_set(err, ERR_INVAL, 0,
-			"vip.follows \"pooler\": only leader is allowed without the section "
-			"pooler");
+			"vip.follows \"pooler\": only leader is allowed without the section pooler");
 	return ERR_OK;
 }
 

@@ -226,8 +226,7 @@ static void check_line(struct walk *w, const char *path)
 		validate_fail(w->v, path, shown, "%s", buf_str(&why));
 	else
 		validate_warn(w->v, path,
-			"\"%.200s\" makes PostgreSQL refuse pg_hba.conf, and fail at its next "
-			"start: %s",
+			"\"%.200s\" makes PostgreSQL refuse pg_hba.conf, and fail at its next start: %s",
 			text, buf_str(&why));
 }
 

@@ -115,8 +115,8 @@ enum err_code change_check_members(
 	if (names.len == 0)
 		return ERR_OK;
 	return err_set(err, ERR_STATE, 0,
-		COMMIT_MODULE_SETTING " needs PostgreSQL %d or later and the module " COMMIT_MODULE
-				      " on each member. Install it, run pgregentctl status, and "
-				      "try again. It is not reported by: %s",
+		COMMIT_MODULE_SETTING
+		" needs PostgreSQL %d or later and the module " COMMIT_MODULE
+		" on each member. Install it, run pgregentctl status, and try again. It is not reported by: %s",
 		COMMIT_MODULE_MAJOR_MIN, buf_str(&names));
 }

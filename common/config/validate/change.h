@@ -27,10 +27,7 @@ void change_check_parameters(const json_t *before, const json_t *after, struct b
 
 /* For a configuration that another program has stored. The argument is LIMIT_DCS_VALUE. */
 #define CHANGE_UNREADABLE                                                                          \
-	"the dynamic configuration in the DCS is larger than %d bytes and cannot be read; "        \
-	"members "                                                                                 \
-	"keep the previous one until PUT /config replaces it"
+	"the dynamic configuration in the DCS is larger than %d bytes and cannot be read; members keep the previous one until PUT /config replaces it"
 /* The arguments are change_size and LIMIT_DYNAMIC. */
 #define CHANGE_OVER_LIMIT                                                                          \
-	"the dynamic configuration in the DCS has %zu bytes, more than the limit of %d; it is in " \
-	"effect, but changes that enlarge it are refused"
+	"the dynamic configuration in the DCS has %zu bytes, more than the limit of %d; it is in effect, but changes that enlarge it are refused"

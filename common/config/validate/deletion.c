@@ -114,9 +114,8 @@ static bool permanent_slots_in_doubt(const char *key, const json_t *dynamic, str
 			continue;
 		buf_addf(why, "%s.", key);
 		buf_add_shown(why, name);
-		buf_adds(why, " is invalid: a name of a-z, 0-9 and _ is allowed, with the type "
-			      "physical, or logical with database and plugin; each name has at "
-			      "most 63 bytes");
+		buf_adds(why,
+			" is invalid: a name of a-z, 0-9 and _ is allowed, with the type physical, or logical with database and plugin; each name has at most 63 bytes");
 		return true;
 	}
 	return false;
@@ -133,8 +132,7 @@ static bool ignored_slots_in_doubt(const json_t *list, struct buf *why)
 	}
 	if (bad)
 		buf_adds(why,
-			"ignore_slots is invalid: a list of maps with name, type (physical or "
-			"logical), database or plugin is allowed; each name has at most 63 bytes");
+			"ignore_slots is invalid: a list of maps with name, type (physical or logical), database or plugin is allowed; each name has at most 63 bytes");
 	return bad;
 }
 
@@ -200,8 +198,7 @@ static void warn_if_short(struct validate *v, const json_t *local, const char *p
 	if (value != NULL && json_text(value, text, sizeof(text)) &&
 		quantity_parse(text, "s", &seconds) && seconds > 0 && seconds < min_s)
 		validate_warn(v, path,
-			"is only %d s, because a number without a unit counts seconds; did you "
-			"mean %dd or %dh?",
+			"is only %d s, because a number without a unit counts seconds; did you mean %dd or %dh?",
 			(int)seconds, (int)seconds, (int)seconds);
 }
 

@@ -4,8 +4,6 @@
 #include <stdbool.h>
 
 #define OPEN_REST_WARNING                                                                          \
-	"accepts changes from other hosts without authentication: anybody who reaches the port "   \
-	"can run commands as the PostgreSQL user; set restapi.authentication, restapi.allowlist "  \
-	"or restapi.verify_client"
+	"accepts changes from other hosts without authentication: anybody who reaches the port can run commands as the PostgreSQL user; set restapi.authentication, restapi.allowlist or restapi.verify_client"
 
 bool rest_is_open(const json_t *tree);

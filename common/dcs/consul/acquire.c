@@ -115,8 +115,7 @@ static void judge(struct taking *t, const struct consul_answer *a)
 		return;
 	}
 	if (!str_format(text, sizeof(text),
-		    "Consul has lost the node of %.100s, which may remain primary until its lease "
-		    "expires",
+		    "Consul has lost the node of %.100s, which may remain primary until its lease expires",
 		    f->name[0] != '\0' ? f->name : "the last leader"))
 		text[0] = '\0';
 	finish_as(t, a, CONSUL_SAYS_DELAY, text, f->until_ms);

@@ -14,8 +14,7 @@
 
 #define FOREIGN "the response is not from Consul: another service listens on that port"
 #define RIGHTS                                                                                     \
-	"the token needs key_prefix and service_prefix of this cluster with write, and "           \
-	"session_prefix \"\" with write"
+	"the token needs key_prefix and service_prefix of this cluster with write, and session_prefix \"\" with write"
 
 static const struct {
 	const char *words;
@@ -39,8 +38,7 @@ static const struct {
 	{ "No known Consul servers", CONSUL_SAYS_AGAIN, true,
 		"the local agent has not found a server" },
 	{ "Missing node registration", CONSUL_SAYS_AGAIN, true,
-		"the servers do not know the node of this agent: it has just started, or consul.dc "
-		"names another datacenter" },
+		"the servers do not know the node of this agent: it has just started, or consul.dc names another datacenter" },
 	{ "Missing check", CONSUL_SAYS_AGAIN, true,
 		"consul.checks names a health check that this node does not have" },
 	{ "is in critical state", CONSUL_SAYS_AGAIN, true,
@@ -63,12 +61,12 @@ static const struct {
 	{ "unable to get local issuer", "cacert must name the authority that signed it" },
 	{ "no alternative certificate subject name",
 		"the Consul agent's certificate does not match the configured host name" },
-	{ "certificate has expired", "the certificate of the agent must be renewed, or the clock "
-				     "of this node is wrong" },
+	{ "certificate has expired",
+		"the certificate of the agent must be renewed, or the clock of this node is wrong" },
 	{ "certificate required",
 		"the Consul agent requires a client certificate: set cert and key" },
-	{ "bad certificate", "the Consul agent requires a client certificate that it trusts: check "
-			     "cert and key" },
+	{ "bad certificate",
+		"the Consul agent requires a client certificate that it trusts: check cert and key" },
 };
 
 int64_t consul_duration_ms(const char *text)

@@ -90,8 +90,8 @@ static void on_created(struct consul *c, const struct consul_answer *a, void *ar
 	struct making *m = arg;
 	const char *id = json_path_str(a->body, "ID");
 	if (a->said->verdict == CONSUL_SAYS_SHORT && a->said->min_ttl_ms > m->s.ttl_ms) {
-		log_warning("Consul's minimum session TTL is %lld s: a failed member is detected "
-			    "after twice that time",
+		log_warning(
+			"Consul's minimum session TTL is %lld s: a failed member is detected after twice that time",
 			(long long)(a->said->min_ttl_ms / 1000));
 		c->ttl_min_ms = a->said->min_ttl_ms;
 		ask_create(c, m);

@@ -130,9 +130,7 @@ static enum err_code take_user(
 	for (unsigned i = 0; i < ARRAY_LEN(programs); i++) {
 		if (json_object_get(user, programs[i]) != NULL)
 			return err_set(err, ERR_INVAL, 0,
-				"%s: a user with \"%s\" is not supported, because it runs a "
-				"program for each login; allowed are token, tokenFile, username "
-				"with password, and client certificates",
+				"%s: a user with \"%s\" is not supported, because it runs a program for each login; allowed are token, tokenFile, username with password, and client certificates",
 				config, programs[i]);
 	}
 	bool ok = file_or_data(user, "client-certificate", config, &a->fds[0], a->cert) &&
@@ -163,10 +161,8 @@ static enum err_code outside(struct kube_access *a, const json_t *section, struc
 			    : str_format(path, sizeof(path), "%s/.kube/config", env("HOME"));
 	if (!fits || access(root_readable(path), F_OK) != 0)
 		return err_set(err, ERR_NOTFOUND, 0,
-			"kubernetes: this is not a pod with a service account "
-			"(KUBERNETES_SERVICE_HOST, KUBERNETES_SERVICE_PORT, " ACCOUNT
-			"token and ca.crt), and there is no "
-			"kubeconfig (KUBECONFIG, or %s)",
+			"kubernetes: this is not a pod with a service account (KUBERNETES_SERVICE_HOST, KUBERNETES_SERVICE_PORT, " ACCOUNT
+			"token and ca.crt), and there is no kubeconfig (KUBECONFIG, or %s)",
 			fits ? path : "~/.kube/config");
 	json_auto_t *file = yaml_read_file(root_readable(path), err);
 	root_note_naming_file(path);

@@ -61,8 +61,7 @@ static enum err_code take_labels(
 	const json_t *labels = json_object_get(cfg->section, "labels");
 	if (!json_is_object(labels))
 		return err_set(err, ERR_INVAL, 0,
-			"kubernetes.labels is missing: a map with the labels of the cluster's "
-			"pods");
+			"kubernetes.labels is missing: a map with the labels of the cluster's pods");
 	if (!take_text(scope_label, sizeof(scope_label), cfg->section, "scope_label",
 		    DEFAULT_KUBE_SCOPE_LABEL, err))
 		return err->code;
@@ -149,12 +148,11 @@ static enum err_code take_names(
 		return err_set(err, ERR_LIMIT, 0, "namespace is too long");
 	if (strchr(s->namespace_, '/') != NULL)
 		return err_set(err, ERR_INVAL, 0,
-			"namespace: %s is not a valid Kubernetes namespace; allowed are lowercase "
-			"letters, digits and \"-\"%s",
+			"namespace: %s is not a valid Kubernetes namespace; allowed are lowercase letters, digits and \"-\"%s",
 			s->namespace_,
-			cfg->namespace_given ? ". The top-level namespace takes precedence over "
-					       "kubernetes.namespace"
-					     : "");
+			cfg->namespace_given
+				? ". The top-level namespace takes precedence over kubernetes.namespace"
+				: "");
 	return ERR_OK;
 }
 
@@ -199,8 +197,7 @@ enum err_code kube_reconfigure(struct dcs *d, const struct dcs_config *cfg, stru
 			strcmp(new.namespace_, k->set.namespace_) != 0 ||
 			new.use_endpoints != k->set.use_endpoints))
 		rc = err_set(err, ERR_STATE, 0,
-			"kubernetes: a change of labels, namespace or use_endpoints needs a "
-			"restart of the agent");
+			"kubernetes: a change of labels, namespace or use_endpoints needs a restart of the agent");
 	if (rc != ERR_OK) {
 		settings_done(&new);
 		return rc;

@@ -209,8 +209,8 @@ static void on_service(struct kube *k, const struct kube_said *said, void *arg)
 	if (said->status == 201 || said->status == 409)
 		return;
 	if (said->status == 403)
-		log_warning("kubernetes: without the permission to create services, a controller "
-			    "may delete the Endpoints of this cluster: %s",
+		log_warning(
+			"kubernetes: without the permission to create services, a controller may delete the Endpoints of this cluster: %s",
 			said->text);
 	else
 		*asked = false;

@@ -98,8 +98,8 @@ static void on_servers(struct kube *k, const struct kube_said *said, void *arg)
 	if (said->status == 200) {
 		take_servers(k, said->body);
 	} else if (said->status == 403) {
-		log_warning("kubernetes.bypass_api_service: could not list the API servers, using "
-			    "their service: %s",
+		log_warning(
+			"kubernetes.bypass_api_service: could not list the API servers, using their service: %s",
 			said->text);
 		k->bypass_refused = true;
 		k->server_count = 0;

@@ -254,8 +254,7 @@ static void send(struct kube_write *w, const struct kube_object *o)
 	if (!there && w->slot == KUBE_POD) {
 		char text[200];
 		bool fits = str_format(text, sizeof(text),
-			"there is no pod %.60s in namespace %.60s: a member must have the name of "
-			"its pod",
+			"there is no pod %.60s in namespace %.60s: a member must have the name of its pod",
 			w->name, k->set.namespace_);
 		INVARIANT(fits);
 		finish(w, DCS_REPLY_DENIED, 0, text);

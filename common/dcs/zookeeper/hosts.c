@@ -272,8 +272,7 @@ static enum err_code read_logins(struct zookeeper *z, const json_t *map, struct 
 		/* It is a dialogue of its own, which a server refuses when it comes as a login. */
 		if (str_eq(scheme, "sasl"))
 			return err_set(err, ERR_INVAL, 0,
-				"%s.auth_data.sasl: SASL is not supported; digest: USER:PASSWORD "
-				"and client certificates are",
+				"%s.auth_data.sasl: SASL is not supported; digest: USER:PASSWORD and client certificates are",
 				word(z));
 		struct zk_login *one = &z->logins[z->login_count++];
 		if (!str_copy(one->scheme, sizeof(one->scheme), scheme) ||
@@ -360,8 +359,7 @@ enum err_code zk_rights_set(struct zookeeper *z, const json_t *section, struct e
 		int perms = perms_of(rights);
 		if (rc == ERR_OK && perms < 0)
 			rc = err_set(err, ERR_INVAL, 0,
-				"%s.set_acls.%s: a list of READ, WRITE, CREATE, DELETE, "
-				"ADMIN, ALL is allowed",
+				"%s.set_acls.%s: a list of READ, WRITE, CREATE, DELETE, ADMIN, ALL is allowed",
 				word(z), who);
 		else if (rc == ERR_OK && z->acl.count == ZK_ACLS_MAX)
 			rc = err_set(err, ERR_LIMIT, 0, "%s.set_acls: more than %d", word(z),

@@ -54,8 +54,8 @@ static void tell_promise(struct zk_place *p)
 		p->promised_ms == z->told_ms)
 		return;
 	z->told_ms = p->promised_ms;
-	log_warning("ZooKeeper grants a session timeout of %g s instead of ttl %g s: see "
-		    "minSessionTimeout and maxSessionTimeout in its configuration",
+	log_warning(
+		"ZooKeeper grants a session timeout of %g s instead of ttl %g s: see minSessionTimeout and maxSessionTimeout in its configuration",
 		(double)p->promised_ms / 1000, (double)z->l.ttl_ms / 1000);
 }
 
@@ -182,8 +182,8 @@ static bool goes_past(struct zk_place *p)
 	if (!holds_keys || gives_ms == 0 || gives_ms >= p->promised_ms)
 		return false;
 	if (strcmp(p->lease, z->l.lease) == 0) {
-		log_warning("the ZooKeeper servers grant different session timeouts, %g s and %g "
-			    "s: the shortest applies. See their maxSessionTimeout",
+		log_warning(
+			"the ZooKeeper servers grant different session timeouts, %g s and %g s: the shortest applies. See their maxSessionTimeout",
 			(double)p->promised_ms / 1000, (double)gives_ms / 1000);
 		lease_forget(&z->l);
 	}

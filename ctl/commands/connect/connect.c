@@ -42,8 +42,7 @@ static json_t *connection_of(const json_t *status)
 		}
 	}
 	if (found == NULL)
-		fail("No member reports connection strings: that needs a running agent of pgregent "
-		     "0.3.0 or later");
+		fail("No member reports connection strings: that needs a running agent of pgregent 0.3.0 or later");
 	return found;
 }
 
@@ -68,15 +67,12 @@ static const char *string_of(const json_t *entry, const char *use)
 static const char *one_host_advice(const json_t *connection, const char *use)
 {
 	if (str_eq(use, "read"))
-		return "Use the string for the application, or the pooler's read port at a virtual "
-		       "IP.";
+		return "Use the string for the application, or the pooler's read port at a virtual IP.";
 	if (json_path_str(connection, "vip") == NULL)
 		return "It needs a virtual IP, the name of a load balancer, or --proxy.";
 	return json_path_str(connection, "ca_file") != NULL
-		       ? "It needs a virtual IP that follows the leader: pgregent set "
-			 "vip.follows=leader. A switchover then disconnects its clients."
-		       : "It needs a virtual IP that follows the leader (vip.follows). A "
-			 "switchover then disconnects its clients.";
+		       ? "It needs a virtual IP that follows the leader: pgregent set vip.follows=leader. A switchover then disconnects its clients."
+		       : "It needs a virtual IP that follows the leader (vip.follows). A switchover then disconnects its clients.";
 }
 
 static void add_why_none(
@@ -84,17 +80,15 @@ static void add_why_none(
 {
 	const json_t *endpoint = json_object_get(json_object_get(connection, "endpoints"), use);
 	if (str_eq(driver, "asyncpg"))
-		buf_adds(out, "asyncpg cannot log in as a role with a comma in its name. Choose "
-			      "another name.");
+		buf_adds(out,
+			"asyncpg cannot log in as a role with a comma in its name. Choose another name.");
 	else if (json_is_true(json_object_get(endpoint, "one_host")))
 		buf_addf(out,
-			"%s cannot read the name of this database from a string. Use its option "
-			"database.",
+			"%s cannot read the name of this database from a string. Use its option database.",
 			driver);
 	else
 		buf_addf(out,
-			"%s cannot follow a failover of this cluster, because it takes only one "
-			"host. %s",
+			"%s cannot follow a failover of this cluster, because it takes only one host. %s",
 			driver, one_host_advice(connection, use));
 }
 
@@ -106,8 +100,7 @@ static void add_direct_note(const json_t *connection, const char *database, stru
 		return;
 	if (json_is_true(json_path(connection, "endpoints.session.one_host")))
 		buf_addf(note,
-			"A client that takes only one host can run migrations with the string "
-			"application and the database %s.",
+			"A client that takes only one host can run migrations with the string application and the database %s.",
 			session);
 	else
 		buf_addf(note, "A client that takes only one host cannot use this list. %s",
@@ -132,8 +125,7 @@ static void print_use(
 	if (note.len == 0 && str_eq(use->name, "application") &&
 		json_is_true(json_object_get(connection, "through_pooler")))
 		buf_addf(&note,
-			"This leads through the pooler, where a SET can reach other clients. Do "
-			"not use it for pg_dump, pg_restore or migrations.%s",
+			"This leads through the pooler, where a SET can reach other clients. Do not use it for pg_dump, pg_restore or migrations.%s",
 			is_libpq ? " In psycopg 3, set prepare_threshold=None." : "");
 	if (is_libpq && str_eq(use->name, "direct"))
 		add_direct_note(connection, database, &note);
@@ -217,9 +209,8 @@ static void print_all(const json_t *connection)
 	printf("\n");
 	if (json_path_int(connection, "timeout_s") != 0)
 		buf_addf(&limit,
-			"A client can wait %lld s for a lost machine. --timeout changes that; keep "
-			"it above your longest statement. Without it, direct strings let a "
-			"statement wait for any time. --driver and --for print one string.",
+			"A client can wait %lld s for a lost machine. --timeout changes that; keep it above your longest statement. "
+			"Without it, direct strings let a statement wait for any time. --driver and --for print one string.",
 			(long long)json_path_int(connection, "timeout_s"));
 	print_paragraph(0, &limit);
 	for (size_t i = 0; i < json_array_size(strings); i++) {
@@ -264,8 +255,8 @@ const char *connect_proxy_option(const struct args *a)
 {
 	const char *host = args_value(a, "proxy");
 	if (host != NULL && (host[0] == '*' || !shared_is_host_name(host)))
-		fail_usage("Invalid value for '--proxy': '%s' is not a host name or an IP address "
-			   "without a port, such as 127.0.0.1.",
+		fail_usage(
+			"Invalid value for '--proxy': '%s' is not a host name or an IP address without a port, such as 127.0.0.1.",
 			host);
 	return host;
 }
@@ -283,11 +274,9 @@ void cmd_connect(struct ctl *c, const struct args *a)
 		connection_use_proxy(connection, proxy);
 	if (!connection_set_strings(connection, &options)) {
 		if (options.timeout_s != 0 || use != NULL || proxy != NULL)
-			fail("--timeout, --for and --proxy need a member that runs this release. "
-			     "Run: pgregentctl upgrade");
+			fail("--timeout, --for and --proxy need a member that runs this release. Run: pgregentctl upgrade");
 		fprintf(stderr,
-			"The members run pgregent 0.3.0, whose strings can end a statement or "
-			"a COPY after a few seconds. Run: pgregentctl upgrade\n");
+			"The members run pgregent 0.3.0, whose strings can end a statement or a COPY after a few seconds. Run: pgregentctl upgrade\n");
 	}
 	if (driver != NULL || use != NULL)
 		print_one(connection, driver != NULL ? driver : "libpq",

@@ -78,8 +78,7 @@ void app_database_create(PGconn *conn, const struct app *app)
 	buf_adds(&sql, " CONNECTION LIMIT 0 IS_TEMPLATE true");
 	if (find_intruder(conn, "template1", &intruder)) {
 		(void)fprintf(stderr,
-			"Note: the database is a copy of template0, because the role %s owns "
-			"objects in template1.\n",
+			"Note: the database is a copy of template0, because the role %s owns objects in template1.\n",
 			buf_str(&intruder));
 		buf_adds(&sql, " TEMPLATE template0");
 	}
@@ -97,9 +96,7 @@ static void close_public_schema(struct login *l, const json_t *leader, const str
 		app->role);
 	if (PQstatus(conn) != CONNECTION_OK)
 		(void)fprintf(stderr,
-			"Warning: could not log in to the new database: %.*s\nBefore PostgreSQL "
-			"15, "
-			"run this there before you let another role connect: %s\n",
+			"Warning: could not log in to the new database: %.*s\nBefore PostgreSQL 15, run this there before you let another role connect: %s\n",
 			(int)strcspn(why, "\n"), why, buf_str(&sql));
 	else if (has_rows(conn, open_schema_sql, NULL, "look up the schema public"))
 		execute(conn, &sql, "give the schema public to the role");
@@ -125,10 +122,8 @@ void app_database_open(PGconn *conn, struct login *l, const json_t *leader, cons
 	AUTO(buf) sql = BUF_INIT(SQL_BYTES);
 	AUTO(buf) intruder = BUF_INIT(SQL_BYTES);
 	if (find_intruder(conn, app->database, &intruder))
-		fail("The new database stays closed, because it has copied objects of the role %s "
-		     "from template1. Run DROP OWNED BY %s in it with pgregentctl psql -d, and "
-		     "repeat "
-		     "the command",
+		fail("The new database stays closed, because it has copied objects of the role %s from template1. "
+		     "Run DROP OWNED BY %s in it with pgregentctl psql -d, and repeat the command",
 			buf_str(&intruder), buf_str(&intruder));
 	close_public_schema(l, leader, app);
 	app_add_name(&sql, "REVOKE CONNECT ON DATABASE ", app->database);

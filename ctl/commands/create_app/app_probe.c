@@ -102,13 +102,13 @@ void app_probe_await(const struct view *v, const struct login *l, const struct a
 			(void)await_port(&p, app, m, json_path_int(m, "port"));
 	}
 	if (p.shut_out && chart_is_used(l->tree))
-		(void)fputs("Note: the chart's value pgHba does not admit the role from this pod. "
-			    "Check that it admits the application's pods.\n",
+		(void)fputs(
+			"Note: the chart's value pgHba does not admit the role from this pod. Check that it admits the application's pods.\n",
 			stderr);
 	else if (p.shut_out)
-		(void)fprintf(stderr, "Note: pg_hba does not admit the role from this node. If it "
-				      "does not admit the application's hosts either, use "
-				      "pgregentctl edit-config --add-hba.\n");
+		(void)fprintf(stderr,
+			"Note: pg_hba does not admit the role from this node. "
+			"If it does not admit the application's hosts either, use pgregentctl edit-config --add-hba.\n");
 	if (pooler_settings_read(l->tree, &pooler, &err) != ERR_OK)
 		return;
 	json_array_foreach(json_object_get(v->doc, "members"), index, m)

@@ -73,12 +73,12 @@ static void check_name(const char *what, const char *name)
 	buf_add_shown(&shown, name);
 	if (name[0] == '\0' || strlen(name) > NAME_BYTES_MAX || !str_eq(buf_str(&shown), name) ||
 		as_utf8 == NULL)
-		fail_usage("Invalid %s name \"%.200s\": 1 to %d bytes of UTF-8 without control "
-			   "characters are allowed.",
+		fail_usage(
+			"Invalid %s name \"%.200s\": 1 to %d bytes of UTF-8 without control characters are allowed.",
 			what, buf_str(&shown), NAME_BYTES_MAX);
 	if (str_eq(name, "pgbouncer") || str_starts(name, "pgregent_"))
-		fail_usage("Invalid %s name \"%s\": pgbouncer and names that begin with pgregent_ "
-			   "are reserved.",
+		fail_usage(
+			"Invalid %s name \"%s\": pgbouncer and names that begin with pgregent_ are reserved.",
 			what, name);
 }
 
@@ -87,10 +87,8 @@ static void check_pooler_can_serve(const char *database)
 {
 	if (str_eq(database, "*") || str_ends(database, CONNECTION_SESSION_SUFFIX))
 		fail_usage(
-			"Invalid database name \"%s\": the pooler takes * for all databases, and "
-			"NAME" CONNECTION_SESSION_SUFFIX
-			" for a session in the database NAME. Choose another one with "
-			"--database.",
+			"Invalid database name \"%s\": the pooler takes * for all databases, and NAME" CONNECTION_SESSION_SUFFIX
+			" for a session in the database NAME. Choose another one with --database.",
 			database);
 }
 
@@ -146,8 +144,7 @@ static void plan(struct run *r, bool new_password)
 				   ? !app_password_matches(PQgetvalue(state, 0, 6), r->password)
 				   : new_password || r->unconfirmed;
 	if (str_eq(PQgetvalue(state, 0, 0), "t"))
-		fail("The leader is in recovery, so nothing was changed. In a standby cluster, "
-		     "create the application at the primary site");
+		fail("The leader is in recovery, so nothing was changed. In a standby cluster, create the application at the primary site");
 	if (!str_eq(PQgetvalue(state, 0, 1), "t"))
 		fail("A name is longer than %d bytes in the server's encoding", NAME_BYTES_MAX);
 	/* A role from an old server's dump needs a new password before it can log in. Its comment
@@ -155,8 +152,7 @@ static void plan(struct run *r, bool new_password)
 	bool has_md5 = str_eq(PQgetvalue(state, 0, 5), "t");
 	bool adopts = has_md5 && new_password && mark[0] == '\0';
 	if (!r->creates_role && !adopts && !str_eq(mark, MARK) && !str_eq(mark, MARK_UNSHOWN))
-		fail("The role %s exists, and create-app has not created it. Nothing was changed; "
-		     "choose another name%s",
+		fail("The role %s exists, and create-app has not created it. Nothing was changed; choose another name%s",
 			r->app.role,
 			!has_md5 ? ""
 			: mark[0] == '\0'
@@ -165,8 +161,7 @@ static void plan(struct run *r, bool new_password)
 	if (!adopts)
 		refuse_forged_role(r);
 	if (r->database_exists && !str_eq(owner, r->app.role))
-		fail("The database %s exists, and belongs to the role %s. Nothing was changed; "
-		     "name another one with --database",
+		fail("The database %s exists, and belongs to the role %s. Nothing was changed; name another one with --database",
 			r->app.database, owner);
 	PQclear(state);
 }
@@ -262,8 +257,7 @@ static void print_text(
 		       "again.\n\n",
 			app->password);
 	else
-		printf("The strings lack the password, which cannot be shown again; --new-password "
-		       "sets another one.\n\n");
+		printf("The strings lack the password, which cannot be shown again; --new-password sets another one.\n\n");
 	connect_print_uses(connection, driver, app->database);
 	connect_print_ca_command(connection);
 	if (authority != NULL)

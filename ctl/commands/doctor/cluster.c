@@ -31,8 +31,7 @@ static void take_response(
 	json_auto_t *doc = answer_json_ok(a);
 	if (a->status == 401 || a->status == 403) {
 		checks_skipped(d->doc, name, own_checks,
-			"its REST API refuses the request with status %ld; set ctl.authentication "
-			"or ctl.certfile, or run this on a node of restapi.allowlist",
+			"its REST API refuses the request with status %ld; set ctl.authentication or ctl.certfile, or run this on a node of restapi.allowlist",
 			a->status);
 	} else if (a->status == 0) {
 		checks_skipped(d->doc, name, own_checks, "%s", body);
@@ -185,9 +184,7 @@ static void check_quorum(struct doctor *d, long long standbys)
 	long long wanted = (nodes - 1) / 2 < standbys ? (nodes - 1) / 2 : standbys;
 	if (count > 0 && count < wanted)
 		checks_found(d->doc, FINDING_QUORUM_TOO_LOW, NULL,
-			"synchronous_node_count is %lld; to survive the loss of any %lld of the "
-			"%lld "
-			"nodes, it must be %lld",
+			"synchronous_node_count is %lld; to survive the loss of any %lld of the %lld nodes, it must be %lld",
 			count, wanted, nodes, wanted);
 }
 
@@ -221,8 +218,7 @@ static void check_replicas(struct doctor *d, bool synchronous)
 	if (synchronous && standbys < 2 &&
 		json_is_true(json_path(d->status, "settings.synchronous_mode_strict")))
 		checks_found(d->doc, FINDING_STRICT_TOO_FEW, NULL,
-			"synchronous_mode_strict is on, and %s replica can be a synchronous "
-			"standby",
+			"synchronous_mode_strict is on, and %s replica can be a synchronous standby",
 			standbys == 0 ? "no" : "only one");
 }
 

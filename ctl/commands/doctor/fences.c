@@ -76,8 +76,7 @@ void doctor_check_fences(struct doctor *d)
 	else
 		buf_adds(&advice, "no longer ttl is allowed");
 	checks_found(d->doc, FINDING_REPEATED_FENCES, NULL,
-		"PostgreSQL was fenced, or demoted at the end of its lease, %u times in the last "
-		"%d hours with %s %lld; %s",
+		"PostgreSQL was fenced, or demoted at the end of its lease, %u times in the last %d hours with %s %lld; %s",
 		count, WINDOW_HOURS, is_patient ? "an effective ttl of" : "ttl",
 		(long long)(ttl_ms / 1000), buf_str(&advice));
 }

@@ -71,8 +71,7 @@ void doctor_check_address(struct doctor *d)
 		json_path_text(d->tree, "raft.names") == NULL &&
 		json_path_text(d->tree, "postgresql.proxy_address") == NULL)
 		checks_found(d->doc, FINDING_NO_SINGLE_ADDRESS, NULL,
-			"applications have no single address: the cluster has neither a virtual IP "
-			"nor the host name of a load balancer");
+			"applications have no single address: the cluster has neither a virtual IP nor the host name of a load balancer");
 }
 
 /* ---- memory ---- */
@@ -140,8 +139,7 @@ static void check_default_memory(struct doctor *d, double shared, int64_t limit,
 		return;
 	text_of_bytes(limit, &memory);
 	checks_found(d->doc, FINDING_MEMORY_UNUSED, d->node,
-		"shared_buffers is 128 MB, and %s is %s%s; shared_buffers: %lldMB and "
-		"effective_cache_size: %lldMB would fit",
+		"shared_buffers is 128 MB, and %s is %s%s; shared_buffers: %lldMB and effective_cache_size: %lldMB would fit",
 		of_cgroup ? "the cgroup's memory limit" : "the RAM", buf_str(&memory),
 		share < limit ? ", perhaps for three nodes" : "", (long long)(share / 4 / MB),
 		(long long)(share / 4 * 3 / MB));
@@ -174,10 +172,10 @@ void doctor_check_memory(struct doctor *d)
 	bool too_large = shared * 100 > (double)limit * SHARED_BUFFERS_PERCENT;
 	if (!too_large && shared + backends <= (double)limit)
 		return;
-	buf_adds(&text, too_large
-				? "shared_buffers is "
-				: "shared_buffers, max_connections times work_mem, and autovacuum "
-				  "can use ");
+	buf_adds(&text,
+		too_large
+			? "shared_buffers is "
+			: "shared_buffers, max_connections times work_mem, and autovacuum can use ");
 	text_of_bytes((int64_t)(too_large ? shared : shared + backends), &text);
 	buf_adds(&text, limit < ram ? ", and the cgroup's memory limit is " : ", and the RAM is ");
 	text_of_bytes(limit, &text);

@@ -101,7 +101,6 @@ void overrides_warn(struct ctl *c, const char *scope, const json_t *patch, struc
 	}
 	if (status == NULL || unknown.len > 0)
 		buf_addf(out,
-			"could not check whether the own configuration of %s overrides this "
-			"change\n",
+			"could not check whether the own configuration of %s overrides this change\n",
 			status == NULL ? "a member" : buf_str(&unknown));
 }

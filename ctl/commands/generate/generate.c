@@ -59,9 +59,7 @@ static void print_ca(const json_t *config)
 	char path[LIMIT_PATH];
 	unsigned count = 0;
 	if (!find_ca(config, path))
-		fail("Neither ctl.cacert nor restapi.cafile is set, so the generated "
-		     "configurations "
-		     "need no certificate authority");
+		fail("Neither ctl.cacert nor restapi.cafile is set, so the generated configurations need no certificate authority");
 	int error = file_tail_read(path, CA_BYTES, &pem, NULL);
 	if (error != 0)
 		fail("Could not read %s: %s", path, strerror(error));
@@ -85,8 +83,8 @@ static void choose_check(const struct ctl *c, const json_t *config, struct targe
 	if (t->check == CHECK_CA_FILE && is_managed(config))
 		t->server_name = MONITORING_NAME;
 	if (t->client_certificate)
-		fprintf(stderr, "Note: restapi.verify_client is required, so create the client "
-				"certificate that the configuration names\n");
+		fprintf(stderr,
+			"Note: restapi.verify_client is required, so create the client certificate that the configuration names\n");
 }
 
 /* ---- the members ---- */
@@ -177,8 +175,7 @@ static void warn_of_absent_poolers(const json_t *config, const struct targets *t
 	for (unsigned i = 0; json_path(config, "pooler.listen") != NULL && i < t->count; i++) {
 		if (t->rows[i].ports[TARGET_POOLER_WRITE] == 0)
 			fprintf(stderr,
-				"Warning: the pooler of %s is omitted, because its agent reports "
-				"none. Repeat this command when it runs\n",
+				"Warning: the pooler of %s is omitted, because its agent reports none. Repeat this command when it runs\n",
 				t->rows[i].name);
 	}
 }
@@ -205,8 +202,7 @@ static bool read_targets(const json_t *status, const struct view *v, struct targ
 	if (t->count == 0)
 		fail("Cluster %s has no member with an address", v->scope);
 	if (with_tls != 0 && with_tls != t->count)
-		fail("The REST API of %u of %u members uses TLS: set restapi.certfile on all or on "
-		     "none",
+		fail("The REST API of %u of %u members uses TLS: set restapi.certfile on all or on none",
 			with_tls, t->count);
 	return with_tls != 0;
 }
@@ -218,14 +214,14 @@ static void check_arguments(const struct args *a, const char *what)
 	const char *ca_file = args_value(a, "ca-file"), *bind = args_value(a, "bind");
 	struct in6_addr ip;
 	if (!str_in_list(what, "prometheus|alerts|haproxy|ca", '|'))
-		fail_usage("Missing or invalid argument: prometheus, alerts, haproxy or ca is "
-			   "allowed.");
+		fail_usage(
+			"Missing or invalid argument: prometheus, alerts, haproxy or ca is allowed.");
 	if (ca_file != NULL && !str_in_list(what, "prometheus|haproxy", '|'))
 		fail_usage("Option '--ca-file' is not for generate %s.", what);
 	if (ca_file != NULL &&
 		(ca_file[0] == '\0' || !str_is_one_line(ca_file) || strchr(ca_file, '\'') != NULL))
-		fail_usage("Invalid value for '--ca-file': '%s' is not a path on one line without "
-			   "single quotes.",
+		fail_usage(
+			"Invalid value for '--ca-file': '%s' is not a path on one line without single quotes.",
 			ca_file);
 	if (bind != NULL && !str_eq(what, "haproxy"))
 		fail_usage("Option '--bind' is not for generate %s.", what);
@@ -265,9 +261,7 @@ void cmd_generate(struct ctl *c, const struct args *a)
 	warn_of_absent(status, &v);
 	if (str_eq(what, "haproxy"))
 		warn_of_absent_poolers(config, &t);
-	printf("# From pgregentctl generate %s, for the cluster %s. Repeat that command after a "
-	       "node "
-	       "has joined or left.\n",
+	printf("# From pgregentctl generate %s, for the cluster %s. Repeat that command after a node has joined or left.\n",
 		what, t.file_stem);
 	if (str_eq(what, "prometheus"))
 		generate_prometheus(&t);

@@ -114,8 +114,7 @@ static void print_reads(const struct targets *t)
 static void print_pooler_writes(const struct targets *t)
 {
 	print_listen(t, "pooler-writes", CONNECTION_PROXY_POOLER_WRITES,
-		"The write port of one pooler, at first the leader's. A switchover keeps its "
-		"sessions.");
+		"The write port of one pooler, at first the leader's. A switchover keeps its sessions.");
 	printf("\ttcp-request inspect-delay 400ms\n"
 	       "\ttcp-request content accept if { var(proc.pooler) -m found } || "
 	       "{ var(proc.leader) -m found } || WAIT_END\n"
@@ -181,8 +180,7 @@ static void print_pooler_rules(const struct targets *t)
 
 static void print_tls(const struct targets *t)
 {
-	printf("\t# Only the health checks use this TLS. Clients negotiate theirs with "
-	       "PostgreSQL.\n"
+	printf("\t# Only the health checks use this TLS. Clients negotiate theirs with PostgreSQL.\n"
 	       "\tdefault-server ssl verify %s",
 		t->check == CHECK_NOTHING ? "none" : "required");
 	if (t->check == CHECK_SYSTEM_CAS)
@@ -195,8 +193,7 @@ static void print_tls(const struct targets *t)
 		printf(" crt /etc/haproxy/%s-client.pem", t->file_stem);
 	printf("%s\n", t->check == CHECK_CA_FILE ? "  # from pgregentctl generate ca" : "");
 	if (t->server_name != NULL)
-		printf("\t# For this name the members present a certificate whose authority never "
-		       "changes.\n\tdefault-server sni str(%s) verifyhost %s\n",
+		printf("\t# For this name the members present a certificate whose authority never changes.\n\tdefault-server sni str(%s) verifyhost %s\n",
 			t->server_name, t->server_name);
 }
 

@@ -39,9 +39,7 @@ static void print_tls(const struct targets *t)
 		printf("  # from pgregentctl generate ca\n");
 	}
 	if (t->server_name != NULL)
-		printf("      # For this name the members present a certificate whose authority "
-		       "never "
-		       "changes.\n      server_name: %s\n",
+		printf("      # For this name the members present a certificate whose authority never changes.\n      server_name: %s\n",
 			t->server_name);
 	if (t->client_certificate)
 		printf("      cert_file: \"%s-client.crt\"\n      key_file: \"%s-client.key\"\n",

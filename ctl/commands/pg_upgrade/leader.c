@@ -58,8 +58,7 @@ void pg_upgrade_need_commit(struct ctl *c, const struct view *v, int major)
 				return;
 		}
 	}
-	fail("The data was upgraded, but PostgreSQL %d ACCEPTS NO COMMITS: %s. `%s why` shows the "
-	     "cause, and `%s pg-upgrade` the state of the upgrade",
+	fail("The data was upgraded, but PostgreSQL %d ACCEPTS NO COMMITS: %s. `%s why` shows the cause, and `%s pg-upgrade` the state of the upgrade",
 		major, cause, c->prog, c->prog);
 }
 
@@ -68,7 +67,7 @@ void pg_upgrade_warn_of_backup(struct ctl *c, const json_t *leader, int major)
 	long status;
 	json_auto_t *doc = ask(c, leader, "show", &status);
 	if (json_is_true(json_object_get(doc, "lacks_backup")))
-		printf("Warning: THERE IS NO BACKUP OF POSTGRESQL %d YET, so nothing that was "
-		       "committed since the upgrade can be restored. Run `%s backup now` first.\n",
+		printf("Warning: THERE IS NO BACKUP OF POSTGRESQL %d YET, so nothing that was committed since the upgrade can be restored. "
+		       "Run `%s backup now` first.\n",
 			major, c->prog);
 }

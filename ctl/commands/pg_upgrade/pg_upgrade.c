@@ -89,8 +89,7 @@ static struct pg_upgrade request(struct run *r, const json_t *member, const json
 		if (!follow_read(&r->f))
 			fail("Nothing was changed: no member responds");
 		if (r->u.id != confirmed.id || r->u.phase != confirmed.phase)
-			fail("Nothing was changed: the upgrade has changed meanwhile. `%s "
-			     "pg-upgrade` shows its phase",
+			fail("Nothing was changed: the upgrade has changed meanwhile. `%s pg-upgrade` shows its phase",
 				r->c->prog);
 	}
 }
@@ -157,8 +156,7 @@ static void print_next_steps(const struct run *r)
 		printf("Done in all databases: %s.\n", work);
 	printf("Left to you:\n");
 	if (u->keep_extensions)
-		printf("  Run ALTER EXTENSION ... UPDATE where pg_available_extensions shows an "
-		       "update.\n");
+		printf("  Run ALTER EXTENSION ... UPDATE where pg_available_extensions shows an update.\n");
 	printf("  Take a new base backup: the old backups cannot replay the WAL of PostgreSQL %d.\n"
 	       "  If pgregent manages the backups, the leader takes that one by itself.\n"
 	       "  Then run `%s pg-upgrade --finish`.\n",
@@ -338,8 +336,7 @@ static void check(struct run *r, const json_t *body)
 	free(answers);
 	if (keep == NULL)
 		print_finding(r, r->v.scope, args_has(r->a, "check") ? "warning" : "error",
-			"no replica can be spared to stay on the old version: choose --keep MEMBER "
-			"for a way back, or --keep none for a standby");
+			"no replica can be spared to stay on the old version: choose --keep MEMBER for a way back, or --keep none for a standby");
 	if (r->errors > 0)
 		fail("The upgrade is not possible yet; nothing was changed");
 	if (r->pause_ms > 0)
@@ -402,8 +399,8 @@ static void print_loss(const struct run *r)
 		(int)r->u.to, r->u.keep);
 	printf("All unlogged tables will be empty.\n");
 	if (!r->u.no_subscriptions)
-		printf("Subscriptions WILL BE DETACHED from their slots, because they could skip "
-		       "rows; " HELD_WORK_CURE ".\n");
+		printf("Subscriptions WILL BE DETACHED from their slots, because they could skip rows; " HELD_WORK_CURE
+		       ".\n");
 }
 
 /* Only the leader's own response shows that it is not gone. */
@@ -422,8 +419,7 @@ static void follow_back(struct run *r, struct pg_upgrade written, enum pgu_phase
 	if (pgu_is_new(&r->u))
 		fail("The new version is still the cluster: %s", r->u.reason);
 	if (r->u.phase == PGU_REVERTED && is_superseded(r))
-		printf("This site gets no primary, because the other site was promoted. The other "
-		       "members take their base backups after `%s demote-cluster`.\n",
+		printf("This site gets no primary, because the other site was promoted. The other members take their base backups after `%s demote-cluster`.\n",
 			r->c->prog);
 }
 
@@ -479,8 +475,8 @@ static void finish(struct run *r)
 	const json_t *stand_in = member_of_superseded_site(r);
 	if (r->u.phase == PGU_UPGRADED) {
 		pg_upgrade_warn_of_backup(r->c, stand_in != NULL ? stand_in : leader(r), r->u.to);
-		confirm(r, "Remove the old version's data from all members? --back is not possible "
-			   "afterwards");
+		confirm(r,
+			"Remove the old version's data from all members? --back is not possible afterwards");
 	}
 	struct pg_upgrade written = stand_in != NULL ? request(r, stand_in, body)
 				    : r->u.phase == PGU_FINISHING || r->u.phase == PGU_FINISHED
@@ -488,8 +484,7 @@ static void finish(struct run *r)
 					    : request(r, leader(r), body);
 	if (document_paused(r->v.config) && written.phase == PGU_FINISHING &&
 		written.keep[0] != '\0')
-		fail("%s stays on PostgreSQL %d while the cluster is in maintenance mode. The "
-		     "upgrade finishes by itself after `%s resume`",
+		fail("%s stays on PostgreSQL %d while the cluster is in maintenance mode. The upgrade finishes by itself after `%s resume`",
 			written.keep, (int)written.from, r->c->prog);
 	follow(r, &written, PGU_UPGRADED);
 }

@@ -59,8 +59,7 @@ static void print_slots(json_t *names, bool demote)
 	if (shown < json_object_size(names))
 		buf_addf(&list, " and %zu more", json_object_size(names) - shown);
 	if (shown > 0)
-		printf("Warning: these logical replication slots are lost%s: %s. Each consumer "
-		       "gets an error, and needs a new slot and snapshot.\n",
+		printf("Warning: these logical replication slots are lost%s: %s. Each consumer gets an error, and needs a new slot and snapshot.\n",
 			demote ? ", whichever cluster is promoted afterwards" : " in the promotion",
 			buf_str(&list));
 }
@@ -76,8 +75,7 @@ static void print_last_received(const json_t *status, const char *leader, bool h
 	int64_t received_us = status_time_us(json_object_get(site, "last_received"));
 	if (json_path_str(site, "data_replaced") != NULL) {
 		buf_adds(&text,
-			"Warning: this cluster has not followed the remote primary since its "
-			"data was replaced: ");
+			"Warning: this cluster has not followed the remote primary since its data was replaced: ");
 		buf_add_shown(&text, json_path_str(site, "data_replaced"));
 		buf_adds(&text, ".\n");
 	}

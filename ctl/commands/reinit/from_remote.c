@@ -69,9 +69,7 @@ static void check_members(const struct rebuild *r)
 	json_array_foreach(members_of(r), i, m)
 	{
 		if (!json_is_object(json_object_get(m, "site_replication")))
-			fail("%s does not respond, or runs Patroni or an earlier release, and "
-			     "nothing "
-			     "was changed. Upgrade or stop its agent.",
+			fail("%s does not respond, or runs Patroni or an earlier release, and nothing was changed. Upgrade or stop its agent.",
 				member_str(m, "name"));
 	}
 }
@@ -98,9 +96,7 @@ static const json_t *find_first(struct rebuild *r)
 		if (diverged != NULL)
 			return diverged;
 		if (clock_boot_ms() >= until_ms)
-			fail("No host of standby_cluster.host (%s) responds as a primary to the "
-			     "rewind "
-			     "user, and nothing was changed.",
+			fail("No host of standby_cluster.host (%s) responds as a primary to the rewind user, and nothing was changed.",
 				json_path_or_empty(r->v.config, "standby_cluster.host"));
 		interrupt_sleep(r->c, POLL_MS);
 	}
@@ -164,10 +160,8 @@ static void confirm(struct rebuild *r, const struct args *a, const json_t *first
 	buf_add_shown(&why, cause != NULL ? cause : "");
 	if (cause != NULL)
 		printf("The data of the remote primary was replaced: %s.\n", buf_str(&why));
-	printf("Every member of %s DELETES ITS DATA, with all commits that the remote primary "
-	       "lacks, "
-	       "and gets a copy of that server (PostgreSQL %lld).\n%s goes first. The others keep "
-	       "their data until it leads again. A node that is down follows when it returns.\n",
+	printf("Every member of %s DELETES ITS DATA, with all commits that the remote primary lacks, and gets a copy of that server (PostgreSQL %lld).\n%s goes first. "
+	       "The others keep their data until it leads again. A node that is down follows when it returns.\n",
 		r->v.scope, (long long)json_path_int(first, "site_replication.primary.major"),
 		member_str(first, "name"));
 	if (!args_has(a, "force") &&
@@ -200,9 +194,8 @@ static _Noreturn void give_up(const struct rebuild *r, const json_t *member, con
 {
 	AUTO(buf) text = BUF_INIT(TEXT_BYTES);
 	buf_add_shown(&text, why);
-	fail("%s is not reinitialized: %s\nThe members go on when the cause is removed. To take "
-	     "the "
-	     "order back: %s edit-config %s -s standby_cluster." REBUILD_KEY "=null",
+	fail("%s is not reinitialized: %s\nThe members go on when the cause is removed. To take the order back: %s edit-config %s -s standby_cluster." REBUILD_KEY
+	     "=null",
 		member_str(member, "name"), buf_str(&text), r->c->prog, r->v.scope);
 }
 
@@ -258,9 +251,7 @@ static void read_and_check(struct rebuild *r, const struct args *a)
 	source_read(r->c, source_scope_of(r->c, a), &r->v);
 	groups_refuse(&r->v, "reinit --from-remote");
 	if (json_path_text(r->v.config, "standby_cluster.host") == NULL)
-		fail("%s is not a standby cluster with standby_cluster.host, and nothing was "
-		     "changed. "
-		     "Run this command at the standby site.",
+		fail("%s is not a standby cluster with standby_cluster.host, and nothing was changed. Run this command at the standby site.",
 			r->v.scope);
 	operations_ask(&r->v, CMD_REBUILD, NULL);
 	read_status(r);
@@ -271,13 +262,11 @@ void reinit_from_remote(struct ctl *c, const struct args *a)
 {
 	struct rebuild r = { .c = c, .said = json_object() };
 	if (a->word_count > 1 || args_has(a, "from-leader"))
-		fail_usage("--from-remote reinitializes all members: give neither member names nor "
-			   "--from-leader.");
+		fail_usage(
+			"--from-remote reinitializes all members: give neither member names nor --from-leader.");
 	read_and_check(&r, a);
 	if (streams(leader_of(&r)) && !is_under_way(&r))
-		fail("The standby leader streams from the remote primary, and nothing was changed. "
-		     "To "
-		     "reinitialize a replica, name it and leave out --from-remote.");
+		fail("The standby leader streams from the remote primary, and nothing was changed. To reinitialize a replica, name it and leave out --from-remote.");
 	if (!is_under_way(&r)) {
 		confirm(&r, a, find_first(&r));
 		/* The prompt may have been open for long. */

@@ -70,8 +70,7 @@ static bool add_postgres_log(struct archive *a, const struct doctor *d)
 	}
 	if (name++ == NULL) {
 		archive_omit(a, "postgresql.log",
-			"logging_collector writes no file: PostgreSQL logs to the agent's standard "
-			"error, or to syslog");
+			"logging_collector writes no file: PostgreSQL logs to the agent's standard error, or to syslog");
 		return false;
 	}
 	put_format(path, sizeof(path), "%s%s%.*s", name[0] == '/' ? "" : d->data_dir,
@@ -98,8 +97,7 @@ static void add_journal(struct archive *a)
 		archive_omit(a, name, "%s", err.text);
 	else if (log.len == 0)
 		archive_omit(a, name,
-			"journalctl shows this user no entries of pgregent.service or "
-			"patroni.service");
+			"journalctl shows this user no entries of pgregent.service or patroni.service");
 	else
 		add_log(a, name, "the last " JOURNAL_LINES " lines of the service's journal", &log,
 			cut);

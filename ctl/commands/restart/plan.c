@@ -256,16 +256,14 @@ static void check_cluster(
 static void check_member(const struct rolling_cluster *c, const struct rolling_options *o,
 	const struct rolling_member *m, struct rolling_plan *p)
 {
-	static const char leave_out[] = "Repair it (pgregentctl why MEMBER), or leave it out by "
-					"naming the other members on the command line.";
+	static const char leave_out[] =
+		"Repair it (pgregentctl why MEMBER), or leave it out by naming the other members on the command line.";
 	char installed[SERVER_VERSION_BYTES], wanted[SERVER_VERSION_BYTES];
 	if (!rolling_is_selected(o, m->name))
 		return;
 	if (m->replay_paused && restarts(o, m))
 		refuse(p,
-			"Run SELECT pg_wal_replay_resume() there, or leave it out by naming the "
-			"other "
-			"members on the command line.",
+			"Run SELECT pg_wal_replay_resume() there, or leave it out by naming the other members on the command line.",
 			"WAL replay is paused on %s, and a restart would resume it", m->name);
 	ask_table(c, o, CMD_ROLLING, m->name, p);
 	if (!is_healthy(c, m) && !m->replay_paused)
@@ -288,14 +286,11 @@ static void check_standbys(const struct rolling_cluster *c, const struct rolling
 		return;
 	if (left == 0 && c->strict)
 		refuse(p, ALLOW_ADVICE,
-			"commits would wait while %s restarts: synchronous_mode_strict is on, and "
-			"no "
-			"other member can be the synchronous standby",
+			"commits would wait while %s restarts: synchronous_mode_strict is on, and no other member can be the synchronous standby",
 			down);
 	else
 		refuse(p, ALLOW_ADVICE,
-			"commits would be acknowledged with %u instead of %u synchronous standbys "
-			"while %s restarts: no other member can take its place",
+			"commits would be acknowledged with %u instead of %u synchronous standbys while %s restarts: no other member can take its place",
 			left, promised, down);
 }
 
@@ -309,8 +304,7 @@ static void add_replica(const struct rolling_cluster *c, const struct rolling_op
 		check_standbys(c, o, m->name, sync_capacity(c, c->leader, m->name), p);
 	if (!o->allow_fewer_standbys && commits_depend_on(c, m))
 		refuse(p, ALLOW_ADVICE,
-			"commits would wait while %s restarts: synchronous_standby_names lists no "
-			"other standby that streams",
+			"commits would wait while %s restarts: synchronous_standby_names lists no other standby that streams",
 			m->name);
 	p->steps[p->count++] = (struct rolling_step){ STEP_REPLICA, index, after_leader };
 }
@@ -398,18 +392,12 @@ static void add_leader(const struct rolling_cluster *c, const struct rolling_opt
 	ask_table(c, o, CMD_ROLLING_SWITCHOVER, NULL, p);
 	if (leader->only_here[0] != '\0' && !o->allow_slot_loss)
 		refuse(p,
-			"To keep a slot, declare it under slots: pgregentctl status shows the "
-			"command. "
-			"Or accept the loss with --allow-slot-loss.",
-			"the switchover would lose the logical replication slots that exist only "
-			"on %s: "
-			"%s",
+			"To keep a slot, declare it under slots: pgregentctl status shows the command. Or accept the loss with --allow-slot-loss.",
+			"the switchover would lose the logical replication slots that exist only on %s: %s",
 			leader->name, leader->only_here);
 	if (next == NULL)
 		refuse(p,
-			"Repair a replica or restart it too. Without --rolling, the leader "
-			"restarts "
-			"in place.",
+			"Repair a replica or restart it too. Without --rolling, the leader restarts in place.",
 			"no %s that streams and is up to date could take over from %s",
 			sync_may_move(c, o) ? "replica" : "synchronous standby", leader->name);
 	else
@@ -520,8 +508,7 @@ bool rolling_may_stop(const struct rolling_cluster *now, const struct rolling_cl
 						      : sync_capacity(now, now->leader, m->name);
 	if (left < sync_promised(first))
 		buf_addf(out,
-			"commits would have %u instead of %u synchronous standbys while %s "
-			"restarts, which --allow-fewer-standbys accepts",
+			"commits would have %u instead of %u synchronous standbys while %s restarts, which --allow-fewer-standbys accepts",
 			left, sync_promised(first), m->name);
 	return out->len == 0;
 }

@@ -278,14 +278,13 @@ void cmd_restart(struct ctl *c, const struct args *a)
 		given = answer;
 	}
 	if (!when_parse(given != NULL ? given : "now", at, sizeof(at)))
-		fail("Unable to parse scheduled timestamp (%s). It should be in an unambiguous "
-		     "format (e.g. ISO 8601)\nSome forms: " WHEN_FORMS,
+		fail("Unable to parse scheduled timestamp (%s). It should be in an unambiguous format (e.g. ISO 8601)\nSome forms: " WHEN_FORMS,
 			given);
 	narrow(a, &ch, at);
 	choice_ask_table(c, &ch);
 	if (at[0] != '\0' && args_has(a, "pending") && !ch.force) {
-		if (!prompt_confirm("The members that are to be restarted at that time might be "
-				    "different from the ones shown. Go on?"))
+		if (!prompt_confirm(
+			    "The members that are to be restarted at that time might be different from the ones shown. Go on?"))
 			fail("Aborted scheduled restart");
 	} else {
 		choice_confirm(&ch, "restart", at);
@@ -300,8 +299,7 @@ void cmd_restart(struct ctl *c, const struct args *a)
 		(void)restart_one(c, &ch, ch.members[i], body, true);
 	if (at[0] != '\0' && ch.count > 1)
 		(void)fprintf(stderr,
-			"Note: these %u members restart at the same moment. Name one "
-			"at a time to keep the others in service.\n",
+			"Note: these %u members restart at the same moment. Name one at a time to keep the others in service.\n",
 			ch.count);
 	json_decref(body);
 	source_done(&ch.v);

@@ -161,8 +161,7 @@ static void print_notes(const struct rolling_run *r)
 		newest = c->members[i].installed > newest ? c->members[i].installed : newest;
 	if (r->plan.in_place_reason != NULL)
 		print_line("Note:",
-			"%s accepts no connections while it restarts. There is no switchover, "
-			"because %s.",
+			"%s accepts no connections while it restarts. There is no switchover, because %s.",
 			c->leader, r->plan.in_place_reason);
 	for (unsigned i = 0; i < r->plan.count && r->options.allow_slot_loss; i++) {
 		const struct rolling_member *m = &c->members[r->plan.steps[i].member];
@@ -177,9 +176,7 @@ static void print_notes(const struct rolling_run *r)
 			continue;
 		if (m->installed == 0 && !r->options.all && r->options.older_than == 0)
 			print_line("Note:",
-				"%s runs PostgreSQL %s, and does not report which version is "
-				"installed. "
-				"To update it, use --pg-version or --all.",
+				"%s runs PostgreSQL %s, and does not report which version is installed. To update it, use --pg-version or --all.",
 				m->name, server_version_text(m->version, version));
 		else if (m->installed != 0 && m->installed < newest)
 			print_line("Note:",
@@ -265,8 +262,7 @@ static void report_stop(struct rolling_run *r)
 	if (r->options.all)
 		add_remaining(r, &text);
 	print_line("To do:",
-		"A restart or switchover that has begun finishes by itself. Check the cluster with "
-		"%s why%s%s.",
+		"A restart or switchover that has begun finishes by itself. Check the cluster with %s why%s%s.",
 		r->c->prog, r->culprit[0] != '\0' ? " " : "", r->culprit);
 	if (text.len > 0)
 		print_line("", "Then continue with: %s restart %s --rolling --all%s%s", r->c->prog,
@@ -292,9 +288,7 @@ static bool print_left_over(const struct rolling_run *r)
 	}
 	if (any)
 		print_line("To do:", "%s",
-			lowers ? "A standby can lower a limit only after it has replayed the "
-				 "primary's "
-				 "restart with that value. Run this command again after that."
+			lowers ? "A standby can lower a limit only after it has replayed the primary's restart with that value. Run this command again after that."
 			       : "Run this command again.");
 	return any;
 }

@@ -21,8 +21,7 @@ static void gather(struct ctl *c, const json_t *members, json_t *slots, json_t *
 		json_auto_t *doc =
 			backup_post(c, m, "/pgregent/restore", body, BACKUP_SHOW_MS, &why);
 		if (doc == NULL)
-			printf("  %s: warning: its replication slots and their consumers are not "
-			       "known: %s\n",
+			printf("  %s: warning: its replication slots and their consumers are not known: %s\n",
 				member_str(m, "name"), buf_str(&why));
 		json_object_update(slots, json_path(doc, RESTORE_FIELD_CONSUMERS ".slots"));
 		json_array_extend(clients, json_path(doc, RESTORE_FIELD_CONSUMERS ".clients"));
@@ -51,11 +50,11 @@ static void add_slot(const char *name, const char *type, const json_t *clients, 
 		buf_adds(out, ", used by ");
 		add_client(client, out);
 	}
-	buf_adds(out, str_eq(type, "logical") ? ": its subscriber needs a new slot and snapshot\n"
-		      : str_starts(name, SITE_SLOT_PREFIX)
-			      ? ": that site keeps its data, and needs a new base backup: run "
-				"pgregentctl reinit CLUSTER --from-remote there\n"
-			      : ": its standby needs a new base backup\n");
+	buf_adds(out,
+		str_eq(type, "logical") ? ": its subscriber needs a new slot and snapshot\n"
+		: str_starts(name, SITE_SLOT_PREFIX)
+			? ": that site keeps its data, and needs a new base backup: run pgregentctl reinit CLUSTER --from-remote there\n"
+			: ": its standby needs a new base backup\n");
 }
 
 void backup_print_consumers(struct ctl *c, const json_t *members, bool undo)
@@ -76,8 +75,8 @@ void backup_print_consumers(struct ctl *c, const json_t *members, bool undo)
 			continue;
 		buf_adds(&text, "  ");
 		add_client(value, &text);
-		buf_adds(&text, " streams WAL and is not a member: a standby needs a new base "
-				"backup\n");
+		buf_adds(&text,
+			" streams WAL and is not a member: a standby needs a new base backup\n");
 	}
 	if (text.len > 0)
 		printf("These consumers of the cluster's WAL CANNOT CONTINUE%s:\n%s",

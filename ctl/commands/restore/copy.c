@@ -40,9 +40,7 @@ static json_t *read_copy(struct follower *f, const json_t *member)
 		json_auto_t *state = follow_show_on(f, member);
 		json_t *copy = json_object_get(state, COPY_DOCUMENT);
 		if (state != NULL && copy == NULL)
-			fail("%s runs an older pgregent, which makes no temporary copy: choose "
-			     "another "
-			     "member with --member",
+			fail("%s runs an older pgregent, which makes no temporary copy: choose another member with --member",
 				member_str(member, "name"));
 		if (state != NULL && json_object_get(state, COPY_UNKNOWN) == NULL)
 			return json_incref(copy);
@@ -114,9 +112,7 @@ static void print_commands(const struct follower *f, const json_t *member, const
 	printf("Copy a dropped table back into the cluster, with its name in place of TABLE:\n"
 	       "  %s\n",
 		buf_str(&load));
-	printf("If the table still exists, run CREATE TABLE old_rows AS TABLE name in the copy, "
-	       "and "
-	       "copy that back.\n");
+	printf("If the table still exists, run CREATE TABLE old_rows AS TABLE name in the copy, and copy that back.\n");
 	printf("Remove the copy when you are done:\n  %s --remove-copy\n", buf_str(&removal));
 }
 
@@ -270,8 +266,7 @@ static json_t *wait_until_running(struct follower *f, const json_t *member, cons
 			!is_in_state(copy, COPY_RESTORING))
 			continue;
 		announced = true;
-		printf("%s restores %s of backup %s into %s. It goes on if you interrupt this "
-		       "command.\n",
+		printf("%s restores %s of backup %s into %s. It goes on if you interrupt this command.\n",
 			name, backup_bytes(json_path_int(copy, COPY_BYTES)).s,
 			member_str(copy, COPY_BACKUP), member_str(copy, COPY_DIRECTORY));
 	}
@@ -286,8 +281,8 @@ void restore_copy_make(struct follower *f, const char *target, int64_t timeline)
 			(json_int_t)timeline, COPY_DATABASE, database != NULL ? database : "");
 	if (body == NULL || (database != NULL && (database[0] == '\0' ||
 							 strlen(database) >= COPY_DATABASE_BYTES)))
-		fail_usage("Invalid value for '--database': '%s' is not a name of 1 to 63 bytes in "
-			   "UTF-8.",
+		fail_usage(
+			"Invalid value for '--database': '%s' is not a name of 1 to 63 bytes in UTF-8.",
 			database);
 	operations_ask(f->v, CMD_COPY, member_str(member, "name"));
 	json_auto_t *before = read_copy(f, member);

@@ -105,12 +105,8 @@ static void check_owner(struct run *r)
 			shown(r->owner, &owner));
 	if ((is_true(r->table, 3) || is_true(r->cluster, 0)) &&
 		!(r->copy.owner_is_superuser && is_true(r->cluster, 1)))
-		fail("The table belongs to the superuser %s, but its database to an ordinary role, "
-		     "whose code could run while the table is loaded. Nothing was changed.\nOpen "
-		     "the "
-		     "copy with pgregentctl psql --copy -- -U %s, give the table to an ordinary "
-		     "role "
-		     "with ALTER TABLE ... OWNER TO, and repeat this command",
+		fail("The table belongs to the superuser %s, but its database to an ordinary role, whose code could run while the table is loaded. "
+		     "Nothing was changed.\nOpen the copy with pgregentctl psql --copy -- -U %s, give the table to an ordinary role with ALTER TABLE ... OWNER TO, and repeat this command",
 			shown(r->owner, &owner), member_str(r->copy.document, COPY_USER));
 }
 
@@ -141,8 +137,7 @@ static void drop_stand_in(struct run *r)
 		(struct sql_params){ .values = &role, .count = 1 }, SQL_SHORT_MS));
 	if (!drop_role(r->admin, role))
 		(void)fprintf(stderr,
-			"Warning: could not drop the temporary role %s, whose password expires "
-			"within 5 min: run DROP ROLE\n",
+			"Warning: could not drop the temporary role %s, whose password expires within 5 min: run DROP ROLE\n",
 			role);
 }
 
@@ -313,8 +308,7 @@ void restore_copy_back(struct ctl *c, const struct args *a, struct view *v)
 	if (!loaded)
 		fail("Could not copy the table back: %s%s",
 			interrupt_pending() ? "interrupted" : "", buf_str(&why));
-	printf("Copied the table %s back into the database %s, with the rights of its owner "
-	       "%s.%s\n",
+	printf("Copied the table %s back into the database %s, with the rights of its owner %s.%s\n",
 		shown(r.name, &name), r.copy.database, shown(r.owner, &owner), buf_str(&why));
 	free(argv);
 	PQclear(patterns);

@@ -32,16 +32,15 @@ void restore_option_target(const struct args *a, char out[static RESTORE_TARGET_
 	struct when when;
 	if (!restore_read_target(text, clock_wall_us(), out, RESTORE_TARGET_BYTES, &when))
 		fail_usage(
-			"Invalid value for '--to': '%s' is not latest, an LSN, a backup's label, "
-			"or a time such as " WHEN_FORMS ".",
+			"Invalid value for '--to': '%s' is not latest, an LSN, a backup's label, or a time such as " WHEN_FORMS
+			".",
 			text);
 	printf("Target: %s%s.\n", restore_target_text(out).s,
 		when.zone_assumed
 			? ". The time had no offset, so the zone of this machine was assumed"
 			: "");
 	if (when.occurs_twice)
-		printf("Warning: that time occurs twice, because summer time ends then. This is "
-		       "the later one. For the earlier one, give its offset.\n");
+		printf("Warning: that time occurs twice, because summer time ends then. This is the later one. For the earlier one, give its offset.\n");
 }
 
 int64_t restore_option_timeline(const struct args *a)
@@ -75,8 +74,8 @@ void restore_check_options(const struct args *a)
 	if (args_has(a, "format") && removes)
 		fail_usage("Option '--format' is not for --remove-copy.");
 	if (removes && (args_has(a, "to") || args_has(a, "undo") || args_has(a, "finish") || copy))
-		fail_usage("Option '--remove-copy' cannot be given with --to, --copy, --undo or "
-			   "--finish.");
+		fail_usage(
+			"Option '--remove-copy' cannot be given with --to, --copy, --undo or --finish.");
 	if (!args_has(a, "to") && (args_has(a, "check") || args_has(a, "timeline")))
 		fail_usage("Options '--check' and '--timeline' need --to TARGET.");
 	if (copy && !args_has(a, "to"))

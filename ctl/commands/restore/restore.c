@@ -111,8 +111,7 @@ static void show(const void *arg)
 	if (r->r.phase == RESTORE_PREPARING && str_eq(r->r.target, RESTORE_UNDO))
 		printf("`%s restore --undo` goes on with it.\n", r->c->prog);
 	else if (r->r.phase == RESTORE_PREPARING && r->r.timeline_fixed)
-		printf("`%s restore --to %s --timeline %lld` goes on with it, and --undo cancels "
-		       "it.\n",
+		printf("`%s restore --to %s --timeline %lld` goes on with it, and --undo cancels it.\n",
 			r->c->prog, r->r.target, (long long)r->r.timeline);
 	else if (r->r.phase == RESTORE_PREPARING)
 		printf("`%s restore --to %s` goes on with it, and --undo cancels it.\n", r->c->prog,
@@ -229,9 +228,7 @@ static void switch_over(struct run *r, int64_t id)
 		str_eq(r->r.target, RESTORE_UNDO) ? "data that was set aside" : "restored data");
 	wait_for(r, id, RESTORE_RESTORED);
 	show(r);
-	printf("The old data is kept on each member. `%s restore --undo` goes back to it, "
-	       "and "
-	       "--finish removes it.\n",
+	printf("The old data is kept on each member. `%s restore --undo` goes back to it, and --finish removes it.\n",
 		r->c->prog);
 }
 
@@ -323,9 +320,8 @@ static void check(struct run *r, const json_t *lead, json_t *body)
 		backup_time(json_path_int(plan, RESTORE_FIELD_BACKUP_STOP) * 1000000).s,
 		(int)json_path_int(plan, RESTORE_FIELD_TIMELINE));
 	if (json_path_int(plan, RESTORE_FIELD_GIVEN_UP_FROM) != 0)
-		printf("Warning: the target lies in a major upgrade that began at about %s and was "
-		       "undone with --back. The restored data lacks all that the newer version "
-		       "committed.\n",
+		printf("Warning: the target lies in a major upgrade that began at about %s and was undone with --back. "
+		       "The restored data lacks all that the newer version committed.\n",
 			backup_time(json_path_int(plan, RESTORE_FIELD_GIVEN_UP_FROM) * 1000000).s);
 	json_object_del(plan, RESTORE_FIELD_GIVEN_UP_FROM);
 	json_object_update(body, plan);
@@ -373,10 +369,8 @@ static void print_loss(struct run *r)
 				json_path_text(doc, PREPARED "error"));
 	}
 	if (str_eq(r->r.target, "latest") && !r->r.timeline_fixed) {
-		printf("The archived WAL was replayed. The rest follows when the primary has "
-		       "stopped.\n"
-		       "Transactions that are neither in the archive nor in pg_wal of %s WILL BE "
-		       "LOST.\n",
+		printf("The archived WAL was replayed. The rest follows when the primary has stopped.\n"
+		       "Transactions that are neither in the archive nor in pg_wal of %s WILL BE LOST.\n",
 			r->r.member);
 		return;
 	}
@@ -408,8 +402,7 @@ static void restore(struct run *r)
 	printf("Each member restores a copy beside its data. The cluster keeps serving.\n");
 	if (!wait_for(r, id, RESTORE_PREPARING)) {
 		cancel(r, id);
-		fail("The check was interrupted. The members remove their copies; nothing was "
-		     "changed");
+		fail("The check was interrupted. The members remove their copies; nothing was changed");
 	}
 	if (r->r.phase == RESTORE_PREPARING) {
 		print_loss(r);
@@ -420,8 +413,7 @@ static void restore(struct run *r)
 				? " unless the primary stops cleanly"
 				: "");
 		if (r->r.data_id != 0)
-			printf("--undo will then go back to the present data. The data from before "
-			       "the restore of %s is reached with --to latest --timeline %lld.\n",
+			printf("--undo will then go back to the present data. The data from before the restore of %s is reached with --to latest --timeline %lld.\n",
 				backup_time(r->r.data_id / 1000 * 1000000).s,
 				(long long)r->r.data_replaced);
 		put_format(question, sizeof(question),
@@ -444,14 +436,11 @@ static const json_t *best_old_data(struct run *r, const json_t *body)
 	bool primary;
 	const json_t *best = most_wal(r, body, &primary);
 	if (best == NULL)
-		fail("No running member has the data that the restore replaced; nothing was "
-		     "changed. Start one that has it, or restore that data from the archive: `%s "
-		     "restore --to latest --timeline %lld`",
+		fail("No running member has the data that the restore replaced; nothing was changed. "
+		     "Start one that has it, or restore that data from the archive: `%s restore --to latest --timeline %lld`",
 			r->c->prog, (long long)r->r.data_replaced);
 	if (!primary)
-		printf("The former primary is not among them, so the data of %s and the archive "
-		       "are "
-		       "used. They may lack the last commits.\n",
+		printf("The former primary is not among them, so the data of %s and the archive are used. They may lack the last commits.\n",
 			member_str(best, "name"));
 	return best;
 }
@@ -486,8 +475,7 @@ static void undo(struct run *r)
 	if (restore_runs(&r->r)) {
 		cancel(r, r->r.id);
 		if (undoes)
-			fail("The undo that was in progress was cancelled. The cluster keeps the "
-			     "restored data");
+			fail("The undo that was in progress was cancelled. The cluster keeps the restored data");
 		printf("The restore was cancelled. The cluster keeps its data.\n");
 		return;
 	}
@@ -525,8 +513,8 @@ static void finish(struct run *r)
 	json_t *m;
 	size_t i;
 	operations_ask(&r->v, CMD_RESTORE_FINISH, NULL);
-	if (!follow_agrees(&r->f, "Remove the old data from all members? --undo is not "
-				  "possible afterwards"))
+	if (!follow_agrees(&r->f,
+		    "Remove the old data from all members? --undo is not possible afterwards"))
 		fail("Nothing was changed");
 	json_array_foreach(members(r), i, m)
 	{

@@ -116,8 +116,7 @@ void switchover_remove_late(struct step *s)
 	m->failover_key.void_version = c->failover_version;
 	m->failover_key.void_since_ms = s->v->now_ms;
 	plan_note(s, HA_LOG_WARNING,
-		"%s: removing the request for %s, PostgreSQL is stopping for another reason "
-		"already rule=X72",
+		"%s: removing the request for %s, PostgreSQL is stopping for another reason already rule=X72",
 		failover_request_name(s), c->failover_candidate);
 }
 

@@ -85,8 +85,7 @@ bool site_awaited(struct step *s)
 	if (is_informed(s)) {
 		if (!other->responds)
 			plan_note(s, HA_LOG_WARNING,
-				"continuing without knowing whether the site %s was promoted: it "
-				"does not report rule=X260",
+				"continuing without knowing whether the site %s was promoted: it does not report rule=X260",
 				other->name);
 		return false;
 	}

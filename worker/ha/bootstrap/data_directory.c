@@ -59,9 +59,7 @@ static bool sysid_valid(const char *id)
 static bool pause_sysid_mismatch(struct step *s)
 {
 	plan_note(s, HA_LOG_WARNING,
-		"system ID has changed while in paused mode. The agent will exit when resuming "
-		"unless system ID is "
-		"reset: %s != %s",
+		"system ID has changed while in paused mode. The agent will exit when resuming unless system ID is reset: %s != %s",
 		s->c->init, s->v->system_id);
 	if (!s->has_lock)
 		return false;
@@ -77,8 +75,7 @@ bool rule_system_id(struct step *s)
 		if (s->pg_there && !s->v->files->valid)
 			return false; /* pg_control has not been read yet. */
 		return plan_done(s, RULE_A13,
-			"data dir for the cluster is not empty, but system ID is invalid; consider "
-			"doing reinitialize");
+			"data dir for the cluster is not empty, but system ID is invalid; consider doing reinitialize");
 	}
 	if (cluster_init_valid(s->c)) {
 		if (str_eq(s->c->init, s->v->system_id))
@@ -113,8 +110,7 @@ bool rule_system_id(struct step *s)
 		a->exit.leave_postgres = true;
 		s->plan->log_level = HA_LOG_ERROR;
 		return plan_done(s, RULE_A15,
-			"No initialize key in DCS and PostgreSQL is running as replica, aborting "
-			"start");
+			"No initialize key in DCS and PostgreSQL is running as replica, aborting start");
 	}
 	if (!bootstrap_lost_its_key(s))
 		plan_add(s, HA_WRITE_INIT)->write_init.create = !s->c->init_present;

@@ -133,10 +133,8 @@ bool bootstrap_unclaimed(struct step *s)
 {
 	s->plan->log_level = HA_LOG_ERROR;
 	return plan_stuck(s, RULE_X40,
-		"initialize key is empty: a bootstrap was interrupted, and this data directory may "
-		"be incomplete; waiting for the member that began it. If there is none, remove the "
-		"cluster's keys (pgregentctl remove) and, if this data directory is not wanted, "
-		"remove it too");
+		"initialize key is empty: a bootstrap was interrupted, and this data directory may be incomplete; waiting for the member that began it. "
+		"If there is none, remove the cluster's keys (pgregentctl remove) and, if this data directory is not wanted, remove it too");
 }
 
 /* Keeps PostgreSQL stopped if this member has data while another bootstraps, as after the DCS has
@@ -148,7 +146,6 @@ bool bootstrap_awaited(struct step *s)
 		str_eq(s->leader, s->v->name) || !bootstrap_open(s))
 		return false;
 	return plan_done(s, RULE_X46,
-		"waiting for leader '%s' to finish its bootstrap, to check that this data "
-		"directory belongs to the cluster",
+		"waiting for leader '%s' to finish its bootstrap, to check that this data directory belongs to the cluster",
 		s->leader);
 }

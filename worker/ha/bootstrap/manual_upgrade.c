@@ -39,9 +39,7 @@ static bool take_key(struct step *s)
 	const char *other = running_member(s);
 	if (other != NULL)
 		return plan_stuck(s, RULE_X94,
-			"not initializing the cluster with this data directory while %s runs on "
-			"the "
-			"old one: stop that member if this is a major upgrade",
+			"not initializing the cluster with this data directory while %s runs on the old one: stop that member if this is a major upgrade",
 			other);
 	plan_add(s, HA_ACQUIRE);
 	return plan_await(s, STAGE_MANUAL_UPGRADE, AWAIT_DCS, s->set->retry_timeout_ms, RULE_X94);
@@ -68,8 +66,7 @@ bool rule_manual_upgrade(struct step *s)
 		plan_add(s, HA_WRITE_HISTORY);
 	plan_wake(s, s->v->now_ms + CHECK_AGAIN_MS);
 	return plan_done(s, RULE_X94,
-		"clearing %s of the old database system: /initialize is missing and the data "
-		"directory was upgraded",
+		"clearing %s of the old database system: /initialize is missing and the data directory was upgraded",
 		sync ? "/sync" : "/history");
 }
 
@@ -78,6 +75,5 @@ bool stage_manual_upgrade(struct step *s)
 	if (s->r->outcome == HA_OUT_OK)
 		return cycle_again(s);
 	return plan_done(s, RULE_X94,
-		"could not acquire the leader key to clear the keys of the old database system, "
-		"trying again");
+		"could not acquire the leader key to clear the keys of the old database system, trying again");
 }

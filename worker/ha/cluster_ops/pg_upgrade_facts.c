@@ -144,8 +144,7 @@ const char *pgu_default_keep(const struct cluster *c)
 static const char *cluster_obstacle(const struct cluster *c, const struct settings *set)
 {
 	if (set->standby_cluster)
-		return "this is a standby cluster: upgrade the primary cluster, then create this "
-		       "one again";
+		return "this is a standby cluster: upgrade the primary cluster, then create this one again";
 	return cluster_init_valid(c) && !cluster_unlocked(c) ? "" : "the cluster has no leader";
 }
 
@@ -172,12 +171,10 @@ void pgu_obstacle(const struct cluster *c, const struct settings *set, const cha
 	const struct member *m = cluster_member_peek(c, keep);
 	if (m == NULL || str_eq(keep, c->leader) || !streams(m) || m->tags.nofailover)
 		snprintf(out, PGU_TEXT_BYTES,
-			"--keep %s: a streaming replica without the tag nofailover, or none, is "
-			"allowed",
+			"--keep %s: a streaming replica without the tag nofailover, or none, is allowed",
 			keep);
 	else if (standbys == 0 && settings_sync_mode(set) != SYNC_OFF && set->sync_strict)
 		snprintf(out, PGU_TEXT_BYTES,
-			"--keep %s leaves no standby for synchronous_mode_strict, so no commit "
-			"would be acknowledged: use --keep none, or add a replica",
+			"--keep %s leaves no standby for synchronous_mode_strict, so no commit would be acknowledged: use --keep none, or add a replica",
 			keep);
 }

@@ -106,8 +106,8 @@ static bool upgrading_leader(struct step *s, const struct pg_upgrade *u)
 		return aborts(s, "pg_upgrade did not report the new system identifier");
 	if (u->keep[0] != '\0' && part_of(s, u->keep) != PGU_PART_REPLAYED) {
 		if (s->v->now_ms - f->steps.of[PGU_STEP_RUN].ended_ms >= REPLAY_MS / 3)
-			return aborts(s, "the replica that was to stay on the old version has not "
-					 "replayed the shutdown checkpoint");
+			return aborts(s,
+				"the replica that was to stay on the old version has not replayed the shutdown checkpoint");
 		plan_wake(s, s->v->now_ms + 4 * OP_LOOK_SOON_MS);
 		return op_waits(s, RULE_X130, "waiting for the kept replica to replay all WAL");
 	}
@@ -133,8 +133,7 @@ static bool upgrading_replica(struct step *s, const struct pg_upgrade *u)
 	if (complete || s->has_lock)
 		return aborts(s, "the leader was lost while it ran pg_upgrade");
 	return plan_stuck(s, RULE_X130,
-		"major upgrade: not taking the leader key without the shutdown checkpoint of %s; "
-		"pgregentctl pg-upgrade --back allows it",
+		"major upgrade: not taking the leader key without the shutdown checkpoint of %s; pgregentctl pg-upgrade --back allows it",
 		u->leader);
 }
 
@@ -200,8 +199,7 @@ static bool catch_up(struct step *s, const struct pg_upgrade *u, enum pgu_data d
 	enum rule rule = pgu_is_new(u) ? RULE_X132 : RULE_X133;
 	if (pgu_keeps(s->c, s->v->name))
 		return plan_done(s, rule,
-			"major upgrade: staying stopped on PostgreSQL %d until pgregentctl "
-			"pg-upgrade --finish or --back",
+			"major upgrade: staying stopped on PostgreSQL %d until pgregentctl pg-upgrade --finish or --back",
 			(int)u->from);
 	if (s->paused)
 		return plan_stuck(
@@ -212,8 +210,7 @@ static bool catch_up(struct step *s, const struct pg_upgrade *u, enum pgu_data d
 		return op_waits(s, rule, "waiting for the leader to accept connections");
 	if (pgu_is_new(u) && !s->v->pg_upgrade.programs_found)
 		return plan_stuck(s, rule,
-			"major upgrade: PostgreSQL %d was not found: install it, then run "
-			"pgregentctl reload",
+			"major upgrade: PostgreSQL %d was not found: install it, then run pgregentctl reload",
 			(int)u->to);
 	op_forget_data(s);
 	plan_set_role(s, PG_ROLE_REPLICA);
@@ -321,16 +318,14 @@ bool rule_pg_upgrade(struct step *s)
 		return op_waits(s, RULE_X130, "looking for the programs of PostgreSQL");
 	if (kept_but_forgotten(s, u))
 		return plan_stuck(s, RULE_X132,
-			"not starting the data from before a major upgrade that the DCS no longer "
-			"has: run pgregentctl reinit, or remove " PGU_KEPT_FILE
+			"not starting the data from before a major upgrade that the DCS no longer has: run pgregentctl reinit, or remove " PGU_KEPT_FILE
 			" to use this data");
 	if (u == NULL || pgu_is_overruled(s->v, u))
 		return false;
 	if ((u->phase == PGU_PREPARING || u->phase == PGU_UPGRADING) &&
 		pgu_data_of(s->v, u) == PGU_DATA_EARLIER)
 		return op_waits(s, RULE_X132,
-			"this data is from before an earlier upgrade, and is replaced after the "
-			"present one");
+			"this data is from before an earlier upgrade, and is replaced after the present one");
 	if (u->phase == PGU_PREPARING)
 		return preparing(s, u);
 	if (u->phase == PGU_UPGRADING)

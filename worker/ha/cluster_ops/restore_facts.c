@@ -137,8 +137,8 @@ void restore_obstacle(
 	const struct cluster *c, const struct settings *set, char out[static OP_TEXT_BYTES])
 {
 	snprintf(out, OP_TEXT_BYTES, "%s",
-		!cluster_init_valid(c) ? "the cluster is not initialized: for a new cluster from a "
-					 "repository, set backup.bootstrap_from"
+		!cluster_init_valid(c)
+			? "the cluster is not initialized: for a new cluster from a repository, set backup.bootstrap_from"
 		: set->standby_cluster ? "this is a standby cluster: restore the primary cluster"
 				       : "");
 	for (unsigned i = 0; out[0] == '\0' && i < c->member_count; i++) {

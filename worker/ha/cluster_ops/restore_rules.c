@@ -39,15 +39,11 @@ static bool overtaken(const struct step *s, const struct restore *r, char why[st
 	int64_t timeline = serves ? my_timeline(s) : m->timeline;
 	if (!str_eq(s->leader, r->member))
 		snprintf(why, OP_TEXT_BYTES,
-			"the leader has changed from %.100s to %.100s since the restore began: "
-			"restore again",
+			"the leader has changed from %.100s to %.100s since the restore began: restore again",
 			r->member, s->leader);
 	else if (timeline > r->timeline)
 		snprintf(why, OP_TEXT_BYTES,
-			"the primary is on timeline %lld, but the archive ended on timeline %lld "
-			"when the restore began: restore again, or give --timeline %lld to lose "
-			"the "
-			"later commits",
+			"the primary is on timeline %lld, but the archive ended on timeline %lld when the restore began: restore again, or give --timeline %lld to lose the later commits",
 			(long long)timeline, (long long)r->timeline, (long long)r->timeline);
 	else
 		return false;

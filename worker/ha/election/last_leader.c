@@ -223,12 +223,10 @@ static bool report_wait(struct step *s, const struct wait *w, const char *leader
 	int limit_s = (int)(w->limit_ms / 1000);
 	if (w->cause == WAIT_LEADER_RECOVERS)
 		return plan_done(s, w->rule,
-			"waiting for %s before taking the leader key: it led last, and is starting "
-			"(primary_start_timeout is %d seconds)",
+			"waiting for %s before taking the leader key: it led last, and is starting (primary_start_timeout is %d seconds)",
 			leader, limit_s);
 	return plan_done(s, w->rule,
-		"waiting for %s before taking the leader key: this member %s%s "
-		"(last_leader_timeout is %d seconds)",
+		"waiting for %s before taking the leader key: this member %s%s (last_leader_timeout is %d seconds)",
 		leader,
 		w->cause == WAIT_LACKS_WAL ? "lacks " : "was stopped, and may lack its last WAL",
 		w->lack.what, limit_s);
@@ -290,8 +288,7 @@ bool stopped_leader_awaited(struct step *s)
 		return false;
 	plan_wake(s, stop->started_ms + limit_ms);
 	return plan_done(s, RULE_X202,
-		"waiting up to %d seconds for %s, which led before pgregentctl stop, to take the "
-		"leader key",
+		"waiting up to %d seconds for %s, which led before pgregentctl stop, to take the leader key",
 		(int)(limit_ms / 1000), stop->leader);
 }
 
@@ -366,8 +363,7 @@ void last_leader_replaced(struct step *s)
 	if (!s->primary && lacks(s, &lack)) {
 		const char *leader = lack.leader[0] != '\0' ? lack.leader : "the last leader";
 		plan_note(s, HA_LOG_WARNING,
-			"promoting without %s, which %s wrote: that WAL is lost to the cluster, "
-			"and remains only on %s until it is rewound or reinitialized rule=X81",
+			"promoting without %s, which %s wrote: that WAL is lost to the cluster, and remains only on %s until it is rewound or reinitialized rule=X81",
 			lack.what, leader, leader);
 		snprintf(text, sizeof(text), "%s; given up: %s, of %s", why, lack.what, leader);
 	} else {

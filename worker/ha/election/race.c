@@ -18,8 +18,7 @@ static enum may primary_may(struct step *s)
 	int64_t tli = my_timeline(s);
 	if (stray_timeline_is_certain(s) || (s->sync_active && s->m->stray.own_wal)) {
 		plan_note(s, HA_LOG_WARNING,
-			"not taking the leader key: this server was %s by hand, and may lack "
-			"acknowledged commits rule=X255",
+			"not taking the leader key: this server was %s by hand, and may lack acknowledged commits rule=X255",
 			stray_timeline_is_certain(s) ? "promoted" : "started");
 		return MAY_NO;
 	}
@@ -87,11 +86,9 @@ static enum may standby_may(struct step *s)
 	 * promotion and would keep running (D9, X16, S1). */
 	if (found & LEAD_OUTSIDE_FAILSAFE) {
 		const char *advice =
-			", and failsafe mode was turned off while no leader could clear that key: "
-			"delete it once none of its members runs PostgreSQL";
+			", and failsafe mode was turned off while no leader could clear that key: delete it once none of its members runs PostgreSQL";
 		plan_note(s, HA_LOG_INFO,
-			"not taking part in the leader race: this member is not in /failsafe%s "
-			"rule=D9",
+			"not taking part in the leader race: this member is not in /failsafe%s rule=D9",
 			s->set->failsafe_mode ? "" : advice);
 		return MAY_NO;
 	}
@@ -109,8 +106,7 @@ static enum may standby_may(struct step *s)
 	/* As the leader, this member would corrupt every index on text (X240). */
 	if (found & LEAD_COLLATION) {
 		plan_note(s, HA_LOG_WARNING,
-			"not taking part in the leader race: this machine sorts text differently "
-			"from the last leader rule=X240");
+			"not taking part in the leader race: this machine sorts text differently from the last leader rule=X240");
 		return MAY_NO;
 	}
 	if (failover_request_is_open(s)) { /* D7 */
@@ -122,8 +118,7 @@ static enum may standby_may(struct step *s)
 	}
 	if (s->quorum_active && s->m->stray.own_wal) {
 		plan_note(s, HA_LOG_WARNING,
-			"not taking part in the leader race: this server has run outside of "
-			"recovery, so its LSN does not show which commits it has rule=X255");
+			"not taking part in the leader race: this server has run outside of recovery, so its LSN does not show which commits it has rule=X255");
 		return MAY_NO;
 	}
 	if (found & LEAD_NO_WATCHDOG) {
@@ -148,8 +143,7 @@ static enum may eligible(struct step *s)
 	if (s->m->leader.released_ms != 0 &&
 		s->v->now_ms - s->m->leader.released_ms < s->set->ttl_ms) {
 		plan_note(s, HA_LOG_INFO,
-			"backoff: skip leader race after %s and releasing the "
-			"lock voluntarily",
+			"backoff: skip leader race after %s and releasing the lock voluntarily",
 			s->m->leader.released_unable ? "being unable to serve"
 						     : "pre_promote script failure");
 		plan_wake(s, s->m->leader.released_ms + s->set->ttl_ms);
@@ -183,8 +177,7 @@ static bool race_backoff(struct step *s)
 		return false;
 	plan_wake(s, s->v->now_ms + (left < set->loop_wait_ms ? left : set->loop_wait_ms));
 	return plan_done(s, RULE_C1,
-		"My (%s) wal position moved since last heart beat loop, %d seconds until leader "
-		"race",
+		"My (%s) wal position moved since last heart beat loop, %d seconds until leader race",
 		s->v->name, (int)((left + 500) / 1000));
 }
 
@@ -237,8 +230,7 @@ static bool fit_standby_awaited(struct step *s)
 	plan_wake(s, until_ms);
 	if (lacks_vip)
 		return plan_done(s, RULE_X276,
-			"delaying the leader race by %d seconds: this member cannot serve the "
-			"virtual IP",
+			"delaying the leader race by %d seconds: this member cannot serve the virtual IP",
 			UNFIT_DELAY_MS / 1000);
 	return plan_done(s, RULE_X204, "delaying the leader race by %d seconds: %s",
 		UNFIT_DELAY_MS / 1000,

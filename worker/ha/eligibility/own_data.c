@@ -132,15 +132,13 @@ bool race_own_data_allows(struct step *s, bool with_lag)
 		plan_note(s, HA_LOG_INFO, "My wal position exceeds maximum replication lag");
 	else if (s->m->rewind.twin)
 		plan_note(s, HA_LOG_WARNING,
-			"not taking part in the leader race: timeline %d of this member differs "
-			"from that of its former upstream rule=X43",
+			"not taking part in the leader race: timeline %d of this member differs from that of its former upstream rule=X43",
 			tli);
 	else if ((found & LEAD_DIVERGED) && s->v->sql->timeline_unconfirmed)
 		plan_note(s, HA_LOG_INFO, "Can not figure out my timeline");
 	else if (found & LEAD_DIVERGED)
 		plan_note(s, HA_LOG_WARNING,
-			"My wal position is past the end of timeline %d in the history of the "
-			"cluster",
+			"My wal position is past the end of timeline %d in the history of the cluster",
 			tli);
 	else if (found & LEAD_TIMELINE_UNKNOWN)
 		plan_note(s, HA_LOG_INFO, "Can not figure out my timeline");
@@ -172,8 +170,7 @@ const char *ha_nofailover_reason(const struct ha_view *view, const struct ha_mem
 	s.history_is_older = history_predates_data(view->c, memory);
 	unsigned found = race_own_obstacles(&s);
 	if (found & LEAD_OUTSIDE_FAILSAFE)
-		return "it is not in /failsafe, so a primary without DCS access does not contact "
-		       "it";
+		return "it is not in /failsafe, so a primary without DCS access does not contact it";
 	if ((found & LEAD_DIVERGED) && view->sql->timeline_unconfirmed && !memory->rewind.twin)
 		return "its timeline could not be read yet";
 	if ((found & LEAD_DIVERGED) || memory->rewind.twin)

@@ -71,16 +71,14 @@ static bool comes_first(struct step *s, const struct ha_peer *p, const char *for
 		return false;
 	if (former[0] != '\0' && str_eq(former, p->name)) {
 		plan_note(s, HA_LOG_INFO,
-			"Ignoring former leader %s having priority %d higher than this nodes %d "
-			"priority",
+			"Ignoring former leader %s having priority %d higher than this nodes %d priority",
 			former, p->failover_priority, mine);
 		return false;
 	}
 	if (race_peer_barred(s, p) || (s->quorum_active && !cluster_sync_matches(s->c, p->name)))
 		return false;
 	plan_note(s, HA_LOG_INFO,
-		"%s has equally tolerable WAL position and priority %d, while this node "
-		"has priority %d",
+		"%s has equally tolerable WAL position and priority %d, while this node has priority %d",
 		p->name, p->failover_priority, mine);
 	return true;
 }
@@ -174,8 +172,7 @@ static bool peer_ahead(struct step *s, const struct ha_peer *p)
 	}
 	if (peer_passed_my_switch_point(s, p)) {
 		plan_note(s, HA_LOG_WARNING,
-			"%s has WAL that my timeline %d lacks, and no leader has recorded that "
-			"timeline rule=X255",
+			"%s has WAL that my timeline %d lacks, and no leader has recorded that timeline rule=X255",
 			p->name, (int)my_timeline(s));
 		return true;
 	}

@@ -167,8 +167,7 @@ bool failsafe_promise_forgotten(struct step *s)
 		return false;
 	plan_wake(s, until_ms);
 	plan_note(s, HA_LOG_INFO,
-		"waiting for one ttl after the start: this member may have sent a failsafe "
-		"acknowledgement before it rule=X13");
+		"waiting for one ttl after the start: this member may have sent a failsafe acknowledgement before it rule=X13");
 	return true;
 }
 
@@ -194,8 +193,7 @@ static bool hold_by_failsafe(struct step *s)
 		plan_add(s, HA_SYNC_SLOTS);
 	s->plan->log_level = HA_LOG_WARNING;
 	return plan_done(s, RULE_J1,
-		"continue to run as a leader because failsafe mode is enabled and all members are "
-		"accessible");
+		"continue to run as a leader because failsafe mode is enabled and all members are accessible");
 }
 
 bool failsafe_round_accepted(struct step *s)
@@ -284,8 +282,7 @@ void failsafe_map_step(struct step *s)
 	m->failsafe.emptied_ms = s->v->now_ms;
 	plan_add(s, HA_EMPTY_FAILSAFE)->cas.version = s->c->failsafe_version;
 	plan_note(s, HA_LOG_INFO,
-		"failsafe mode is off: clearing /failsafe, which excludes other members from the "
-		"leader race rule=X71");
+		"failsafe mode is off: clearing /failsafe, which excludes other members from the leader race rule=X71");
 }
 
 static bool mapped(const struct step *s, const char *name)

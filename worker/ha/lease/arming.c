@@ -30,9 +30,9 @@ static const char *member_obstacle(const struct short_lease_facts *f, const char
 		if (m->has_heartbeat)
 			continue;
 		*out_member = m->name;
-		return m->is_patroni ? "runs Patroni"
-				     : "has no heartbeat: it runs an earlier release, or cannot "
-				       "open its UDP port";
+		return m->is_patroni
+			       ? "runs Patroni"
+			       : "has no heartbeat: it runs an earlier release, or cannot open its UDP port";
 	}
 	return NULL;
 }

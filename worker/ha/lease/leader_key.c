@@ -36,8 +36,7 @@ static bool rule_duplicate_name(struct step *s)
 {
 	if (!s->primary || s->paused || s->v->task != TASK_NONE)
 		return plan_done(s, RULE_X83,
-			"waiting for the leader key to expire: another process with the name %s "
-			"took it and may still write",
+			"waiting for the leader key to expire: another process with the name %s took it and may still write",
 			s->v->name);
 	plan_demote(s, DEMOTE_IMMEDIATE_NOLOCK);
 	s->plan->log_level = HA_LOG_ERROR;
@@ -77,14 +76,12 @@ bool rule_adopt_key(struct step *s)
 	}
 	if (fence_overdue(s))
 		return plan_done(s, RULE_X4,
-			"waiting for the killed PostgreSQL processes to exit; letting the leader "
-			"key expire");
+			"waiting for the killed PostgreSQL processes to exit; letting the leader key expire");
 	const char *owner = cluster_held_by_other(s->c, s->v->name);
 	if (owner != NULL) {
 		plan_wake(s, s->v->now_ms + 1000);
 		return plan_done(s, RULE_X2,
-			"waiting for %s, whose session holds the leader key with this member's "
-			"name",
+			"waiting for %s, whose session holds the leader key with this member's name",
 			owner);
 	}
 	if (s->v->namesake && !led_before_the_agent(s))

@@ -15,8 +15,7 @@ static void end_smart_shutdown(struct step *s)
 	s->m->stall.smart_generation = v->generation;
 	plan_add(s, HA_STOP_PG)->stop.mode = PG_STOP_FAST;
 	plan_note(s, HA_LOG_WARNING,
-		"PostgreSQL is in a smart shutdown, which would wait for the agent's sessions: "
-		"changing to a fast shutdown rule=X185");
+		"PostgreSQL is in a smart shutdown, which would wait for the agent's sessions: changing to a fast shutdown rule=X185");
 }
 
 /* Whether the leader, in strict synchronous mode, has no standby but this member. Names in /sync
@@ -58,9 +57,8 @@ static void end_archiving(struct step *s)
 		return;
 	plan_stop_at_once(s);
 	plan_note(s, HA_LOG_ERROR,
-		"commits on %s have waited %d seconds for this member as a standby: no longer "
-		"waiting for archive_command. The archive may lack WAL: take a new base backup "
-		"rule=X186",
+		"commits on %s have waited %d seconds for this member as a standby: no longer waiting for archive_command. "
+		"The archive may lack WAL: take a new base backup rule=X186",
 		s->leader, (int)((v->now_ms - *since_ms) / 1000));
 }
 

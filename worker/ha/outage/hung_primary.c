@@ -43,8 +43,7 @@ bool hung_polled(struct step *s, bool possible)
 	plan_demote(s, DEMOTE_IMMEDIATE)->task.demote.kill = true;
 	s->plan->log_level = HA_LOG_ERROR;
 	return plan_done(s, RULE_X90,
-		"PostgreSQL hangs: it has been unresponsive and idle for %d seconds; killing it so "
-		"that another member takes over",
+		"PostgreSQL hangs: it has been unresponsive and idle for %d seconds; killing it so that another member takes over",
 		(int)((s->v->now_ms - s->v->silent_since_ms + 500) / 1000));
 }
 

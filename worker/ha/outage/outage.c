@@ -158,8 +158,7 @@ bool outage_lets_key_expire(struct step *s)
 		     (!o->store_ok || o->unconfirmed_ms % (try_ms + rest_ms) >= try_ms);
 	if (rests && !o->rested)
 		plan_note(s, HA_LOG_WARNING,
-			"the lease has expired without a response from the DCS: no longer renewing "
-			"the leader key rule=X100");
+			"the lease has expired without a response from the DCS: no longer renewing the leader key rule=X100");
 	o->rested |= rests;
 	return rests;
 }
@@ -248,8 +247,7 @@ static bool end_finished_shutdown(struct step *s)
 	plan_stop_at_once(s);
 	s->plan->log_level = HA_LOG_WARNING;
 	return plan_done(s, RULE_X99,
-		"the shutdown checkpoint was written %d seconds ago: no longer waiting for "
-		"archive_command or for replicas",
+		"the shutdown checkpoint was written %d seconds ago: no longer waiting for archive_command or for replicas",
 		(int)((s->v->now_ms - o->shut_down_ms) / 1000));
 }
 
@@ -262,8 +260,7 @@ static bool cut_stop_short(struct step *s)
 	plan_stop_at_once(s);
 	s->plan->log_level = HA_LOG_ERROR;
 	return plan_done(s, RULE_X98,
-		"no commit was possible for %d seconds, because %s: changing to an immediate "
-		"shutdown",
+		"no commit was possible for %d seconds, because %s: changing to an immediate shutdown",
 		lasted_s(s), cause_words[OUTAGE_STOPPING]);
 }
 
@@ -305,8 +302,7 @@ static bool give_way(struct step *s)
 	outage_step_down(s);
 	s->plan->log_level = HA_LOG_ERROR;
 	return plan_done(s, RULE_X98,
-		"no commit was possible for %d seconds, because %s: demoting self so that another "
-		"member takes over",
+		"no commit was possible for %d seconds, because %s: demoting self so that another member takes over",
 		lasted_s(s), cause_words[s->m->outage.cause]);
 }
 
@@ -314,9 +310,7 @@ static void warn_once(struct step *s)
 {
 	if (!s->m->outage.warned && overdue(s))
 		plan_note(s, HA_LOG_WARNING,
-			"no commit was possible for %d seconds, because %s, and no other member "
-			"can "
-			"take over rule=X98",
+			"no commit was possible for %d seconds, because %s, and no other member can take over rule=X98",
 			lasted_s(s), cause_words[s->m->outage.cause]);
 	s->m->outage.warned |= overdue(s);
 }

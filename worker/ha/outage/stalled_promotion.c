@@ -155,8 +155,7 @@ bool promotion_hand_over(struct step *s)
 	stop_for_successor(s);
 	s->plan->log_level = HA_LOG_ERROR;
 	return plan_done(s, RULE_X95,
-		"could not finish the promotion: %s for %d seconds; stopping PostgreSQL so that %s "
-		"can take over",
+		"could not finish the promotion: %s for %d seconds; stopping PostgreSQL so that %s can take over",
 		stalled ? "no WAL was replayed"
 		: s->v->task == TASK_PROMOTE && !s->v->promote_sent
 			? "pre_promote has been running"
@@ -221,8 +220,7 @@ bool stage_give_way(struct step *s)
 		return give_way(s);
 	s->m->promote.successor_count = 0;
 	plan_note(s, HA_LOG_WARNING,
-		"could not name a successor in /sync: keeping the leader key and starting "
-		"PostgreSQL again rule=X95");
+		"could not name a successor in /sync: keeping the leader key and starting PostgreSQL again rule=X95");
 	return cycle_again(s);
 }
 
@@ -249,7 +247,6 @@ bool promotion_report(struct step *s)
 	}
 	s->plan->log_level = HA_LOG_WARNING;
 	return plan_stuck(s, RULE_G4,
-		"promotion in progress since %s, WAL replay does not advance, and no other member "
-		"can take over without loss: check restore_command, or run pgregentctl failover",
+		"promotion in progress since %s, WAL replay does not advance, and no other member can take over without loss: check restore_command, or run pgregentctl failover",
 		since);
 }

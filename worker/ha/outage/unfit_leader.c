@@ -134,8 +134,7 @@ static void warn_once(struct step *s)
 {
 	if (!s->m->unfit.warned)
 		plan_note(s, HA_LOG_WARNING,
-			"%s, and no other member has passed its service checks and can take over "
-			"rule=X196",
+			"%s, and no other member has passed its service checks and can take over rule=X196",
 			cause_text(s));
 	s->m->unfit.warned = true;
 }

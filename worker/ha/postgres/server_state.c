@@ -97,8 +97,7 @@ static bool pause_not_running(struct step *s)
 		return false;
 	if (s->unlocked)
 		return plan_stuck(s, RULE_A16,
-			"postgres is not running, and a paused cluster without a leader elects "
-			"none: 'pgregentctl resume' ends the pause and brings it back");
+			"postgres is not running, and a paused cluster without a leader elects none: 'pgregentctl resume' ends the pause and brings it back");
 	return plan_done(s, RULE_A16, "postgres is not running");
 }
 

@@ -45,8 +45,8 @@ bool recover_as_standby(struct step *s)
 			role = PG_ROLE_STANDBY_LEADER;
 			reason = "starting as a standby leader because i had the session lock";
 		} else if (s->standby && s->unlocked) {
-			reason = "trying to follow a remote member because standby cluster is "
-				 "unhealthy";
+			reason =
+				"trying to follow a remote member because standby cluster is unhealthy";
 		}
 		if (s->standby && s->unlocked) {
 			bool fits = str_copy(target, sizeof(target), HA_TARGET_REMOTE);
@@ -92,8 +92,7 @@ static bool recover(struct step *s, int64_t timeout_ms)
 	if (pg_control_shows_crash(&s->v->files->control)) {
 		if (pg_files_are_unstarted_copy(f))
 			plan_note(s, HA_LOG_INFO,
-				"Skipping single-user crash recovery because backup_label exists "
-				"rule=B4");
+				"Skipping single-user crash recovery because backup_label exists rule=B4");
 		else if (plan_crash_recovery(s))
 			return true;
 	}

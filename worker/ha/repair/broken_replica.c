@@ -98,8 +98,7 @@ static void watch_directory(struct step *s)
 	 * be running pg_basebackup, which writes pg_control last. */
 	else if (control == PG_CONTROL_ABSENT && f->backup_label)
 		set_fault(s, FAULT_START,
-			"the data directory holds an incomplete base backup: finish it, or run "
-			"pgregentctl reinit");
+			"the data directory holds an incomplete base backup: finish it, or run pgregentctl reinit");
 	else if (control == PG_CONTROL_ABSENT || control == PG_CONTROL_SHORT ||
 		 control == PG_CONTROL_CRC)
 		set_fault(s, FAULT_CONTROL_FILE, "data is damaged: global/pg_control %s",
@@ -211,8 +210,7 @@ static void watch_replay(struct step *s)
 		fault_over(s);
 	if (restore_hangs(s) && !clone_helps(r->fault))
 		set_fault(s, FAULT_RESTORE_HANGS,
-			"restore_command has not returned for %d seconds, and WAL replay waits for "
-			"it",
+			"restore_command has not returned for %d seconds, and WAL replay waits for it",
 			(int)(s->set->ttl_ms / 1000));
 	if (!streams(s))
 		r->streams_since_ms = 0;

@@ -73,8 +73,7 @@ static bool timeline_diverged(struct step *s, const char *failure)
 	if (t->diverged_lsn != 0)
 		str_from_lsn(t->diverged_lsn, lsn);
 	plan_note(s, HA_LOG_ERROR,
-		"diverged at %s from %s, %s, reinit needed (pgregentctl reinit): until then this "
-		"member is not a healthy replica rule=X82",
+		"diverged at %s from %s, %s, reinit needed (pgregentctl reinit): until then this member is not a healthy replica rule=X82",
 		lsn, from, why);
 	t->told = true;
 	bool fits = str_copy(t->diverged_from, LIMIT_NAME, from);
@@ -126,9 +125,7 @@ void rewind_check_ended(struct step *s, enum ha_task_result result)
 	m->rewind.twin_of_remote = m->rewind.twin && s->standby;
 	if (s->v->rewind_restored && !m->rewind.remote_restored)
 		plan_note(s, HA_LOG_WARNING,
-			"not running pg_rewind: the remote primary was restored to an earlier "
-			"time, so "
-			"this member keeps its data until pgregentctl reinit --from-remote rule=%s",
+			"not running pg_rewind: the remote primary was restored to an earlier time, so this member keeps its data until pgregentctl reinit --from-remote rule=%s",
 			rule_name(RULE_X270));
 	m->rewind.remote_restored = s->v->rewind_restored;
 	m->rewind.need_of_remote = now == REWIND_NEED && s->standby;

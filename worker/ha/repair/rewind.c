@@ -73,8 +73,7 @@ static bool refuse_to_follow(struct step *s, const char *leader)
 	if (s->pg_there && s->v->following[0] != '\0')
 		plan_add(s, HA_FOLLOW_RELOAD)->follow.role = PG_ROLE_REPLICA;
 	return plan_done(s, RULE_X43,
-		"the local timeline has the same ID as %s's but a different history, which "
-		"pg_rewind cannot fix: reinitialize this member (pgregentctl reinit)",
+		"the local timeline has the same ID as %s's but a different history, which pg_rewind cannot fix: reinitialize this member (pgregentctl reinit)",
 		leader);
 }
 
@@ -95,8 +94,7 @@ static bool standby_leader_goes_first(struct step *s)
 		return false;
 	/* This wait has no time limit, so plan_stuck() shows it in the member list. */
 	return plan_stuck(s, RULE_6_5,
-		"pg_rewind is needed, waiting until the standby leader %s follows the remote "
-		"member",
+		"pg_rewind is needed, waiting until the standby leader %s follows the remote member",
 		s->leader);
 }
 
@@ -168,8 +166,7 @@ bool rewind_step(struct step *s)
 			plan_wake(s, again_ms);
 		if (failed || !rewind_source_is_primary(s) || !cluster_init_valid(s->c))
 			return plan_done(s, RULE_X65,
-				"this member must be cloned again from %s, waiting until that is "
-				"possible",
+				"this member must be cloned again from %s, waiting until that is possible",
 				shown);
 		struct ha_action *a = plan_task(s, TASK_REINIT);
 		a->task.clone.cause = REINIT_DIVERGED;
@@ -265,8 +262,7 @@ bool rule_rewind_interrupted(struct step *s)
 	if (s->has_lock) {
 		plan_release(s);
 		return plan_done(s, RULE_X42,
-			"released leader key: an interrupted pg_rewind left the data directory "
-			"inconsistent");
+			"released leader key: an interrupted pg_rewind left the data directory inconsistent");
 	}
 	bool again = s->m->rewind.state != REWIND_FAILED && rewind_allowed(s);
 	if (again) {
@@ -279,6 +275,5 @@ bool rule_rewind_interrupted(struct step *s)
 	}
 	s->plan->log_level = HA_LOG_ERROR;
 	return plan_stuck(s, RULE_X42,
-		"an interrupted pg_rewind left the data directory inconsistent and cannot be "
-		"repeated: reinitialize this member (pgregentctl reinit)");
+		"an interrupted pg_rewind left the data directory inconsistent and cannot be repeated: reinitialize this member (pgregentctl reinit)");
 }

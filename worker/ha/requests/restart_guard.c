@@ -56,8 +56,7 @@ static bool waits_for(struct step *s, const struct member *trying, bool schedule
 				   : s->set->ttl_ms;
 	if (m->waits_until_ms == 0)
 		plan_note(s, HA_LOG_INFO,
-			"waiting up to %d seconds for %s to start before this member restarts "
-			"rule=X242",
+			"waiting up to %d seconds for %s to start before this member restarts rule=X242",
 			(int)(limit_ms / 1000), trying->name);
 	m->waits_until_ms = m->guarded_since_ms + limit_ms;
 	plan_wake(s, s->v->now_ms + LOOK_AGAIN_MS);
@@ -84,10 +83,8 @@ enum restart_verdict restart_guard(
 		return o.trying != NULL && waits_for(s, o.trying, scheduled) ? RESTART_WAITS
 									     : RESTART_ALLOWED;
 	bool fits = str_format(out_why, RESTART_WHY_BYTES,
-		"restart refused: PostgreSQL does not start on %.80s, and this member has changes "
-		"pending that no other member runs with. Repair that member or take the changes "
-		"back. "
-		"If it fails for another cause, leave it out with pgregentctl stop",
+		"restart refused: PostgreSQL does not start on %.80s, and this member has changes pending that no other member runs with. "
+		"Repair that member or take the changes back. If it fails for another cause, leave it out with pgregentctl stop",
 		o.failed->name);
 	INVARIANT(fits);
 	return RESTART_REFUSED;

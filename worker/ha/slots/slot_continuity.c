@@ -89,8 +89,7 @@ const char *slot_loss_cause(const struct slot_record *r, const struct cluster *c
 	if (!str_eq(r->consumed.system_id, c->init))
 		return "in a change of the major version";
 	if (r->consumed.timeline == timeline)
-		return "on this primary, which drops a slot whose consumer resumes past the end of "
-		       "WAL";
+		return "on this primary, which drops a slot whose consumer resumes past the end of WAL";
 	if (slot_place_is_replaced(&r->consumed, c))
 		return "in a restore";
 	return "in a change of leader";

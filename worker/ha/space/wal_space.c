@@ -134,8 +134,7 @@ static void judge_room(struct step *s, int64_t room)
 	m->warned_ms = s->v->now_ms;
 	ha_space_warning(s->v, s->m, text);
 	plan_note(s, HA_LOG_WARNING,
-		"%s. Check archive_command and the replication slots, or enlarge the volume "
-		"rule=X110",
+		"%s. Check archive_command and the replication slots, or enlarge the volume rule=X110",
 		text);
 }
 
@@ -248,8 +247,7 @@ void space_request_switchover(struct step *s)
 		if (!m->obstacle_logged)
 			plan_note(s, HA_LOG_WARNING,
 				"no switchover although the WAL volume has only %" PRId64
-				" MB left: %s. PostgreSQL stops with a PANIC when the volume is "
-				"full rule=X111",
+				" MB left: %s. PostgreSQL stops with a PANIC when the volume is full rule=X111",
 				room / SPACE_MB, why_not);
 		m->obstacle_logged = true;
 		return;
@@ -272,9 +270,7 @@ void space_request_switchover(struct step *s)
 		room / SPACE_MB, candidate->wal_room / SPACE_MB);
 	if (v->space.unarchived > 1)
 		plan_note(s, HA_LOG_WARNING,
-			"%u WAL segments are not archived, and a standby removes them unless "
-			"archive_mode is always: take a new base backup when archiving works again "
-			"rule=X111",
+			"%u WAL segments are not archived, and a standby removes them unless archive_mode is always: take a new base backup when archiving works again rule=X111",
 			v->space.unarchived);
 }
 

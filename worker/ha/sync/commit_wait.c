@@ -122,9 +122,7 @@ static void report(struct step *s, const struct sync_state *st)
 		return;
 	w->reported = true;
 	plan_note(s, HA_LOG_WARNING,
-		"commits do not wait for a standby in spite of synchronous_standby_names, because "
-		"%sa standby has reported an LSN that it does not have: /sync names no standby "
-		"until they wait again rule=%s",
+		"commits do not wait for a standby in spite of synchronous_standby_names, because %sa standby has reported an LSN that it does not have: /sync names no standby until they wait again rule=%s",
 		w->setting_read ? ""
 				: "the checkpointer has not read that setting yet, or because ",
 		w->setting_read ? "X281" : "X280");

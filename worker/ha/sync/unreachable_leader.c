@@ -35,8 +35,7 @@ bool unfit_holds_sync(struct step *s, bool has_voters, bool has_standbys)
 		return false;
 	if (s->m->unfit.cause == UNFIT_ADDRESS || s->v->service.own_address_fails)
 		plan_note(s, HA_LOG_WARNING,
-			"this member takes no connection at its address: keeping the synchronous "
-			"standbys, so that one of them can take over rule=X197");
+			"this member takes no connection at its address: keeping the synchronous standbys, so that one of them can take over rule=X197");
 	plan_wake(s, until_ms);
 	return true;
 }

@@ -27,7 +27,7 @@ void render_add_holds(const struct pgctx *p, const json_t *params, struct host_c
 void render_log_detached(const PGresult *res)
 {
 	for (int i = 0; i < PQntuples(res); i++)
-		log_warning("detached a subscription from its slot, because it could skip rows "
-			    "subscription=%s slot=%s",
+		log_warning(
+			"detached a subscription from its slot, because it could skip rows subscription=%s slot=%s",
 			PQgetvalue(res, i, 0), PQgetvalue(res, i, 1));
 }

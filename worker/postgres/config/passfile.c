@@ -31,8 +31,8 @@ static void on_written(struct host *h, const struct host_reply *r, void *arg)
 	if (r->code != ANSWER_OK)
 		log_line(r->no_helper ? LOG_DEBUG : LOG_WARNING, "passfile: %s", r->text);
 	else if (r->value == 1)
-		log_warning("rewriting %s, which no longer had this member's password: another "
-			    "agent on this node may use the same file (postgresql.pgpass)",
+		log_warning(
+			"rewriting %s, which no longer had this member's password: another agent on this node may use the same file (postgresql.pgpass)",
 			p->pgpass);
 }
 

@@ -56,8 +56,7 @@ void seq_preload_step(struct co *co)
 		CO_RETURN(co, false, "cancelled");
 	if (s->p->major != 0 && installed_major(co) != 0 && installed_major(co) != s->p->major)
 		CO_RETURN(co, false,
-			"the program postgres is version %d and the data is of version %d, "
-			"PostgreSQL would not start",
+			"the program postgres is version %d and the data is of version %d, PostgreSQL would not start",
 			installed_major(co), s->p->major);
 	pgctx_params_local(s->p, &s->p->sql, "3000");
 	ask_missing(co, s->p);
@@ -68,9 +67,7 @@ void seq_preload_step(struct co *co)
 		log_info("could not check shared_preload_libraries: %s", co->note);
 	else if (PQntuples(co->res) == 1 && !PQgetisnull(co->res, 0, 0))
 		CO_RETURN(co, false,
-			"shared_preload_libraries: no library \"%s\" on this node, PostgreSQL "
-			"would "
-			"not start",
+			"shared_preload_libraries: no library \"%s\" on this node, PostgreSQL would not start",
 			PQgetvalue(co->res, 0, 0));
 	if (!co->ok)
 		CO_RETURN(co, true, "not checked");
@@ -80,8 +77,7 @@ void seq_preload_step(struct co *co)
 		CO_RETURN(co, false, "cancelled");
 	if (co->ok && PQntuples(co->res) == 1)
 		CO_RETURN(co, false,
-			"%s has an error, PostgreSQL would not start: correct it, and run "
-			"pgregentctl reload",
+			"%s has an error, PostgreSQL would not start: correct it, and run pgregentctl reload",
 			PQgetvalue(co->res, 0, 0));
 	s->tls = (struct seq_tls_files){ .conn = &s->p->sql };
 	co_call(co, &s->tls.co, seq_tls_files_step);

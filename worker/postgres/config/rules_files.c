@@ -128,8 +128,8 @@ static void note_refusal(struct seq_rules_write *s, const char *why)
 	char text[sizeof(state->refused)];
 	utf8_copy(text, sizeof(text), why);
 	if (text[0] != '\0' && !str_eq(text, state->refused))
-		log_warning("PostgreSQL does not accept postgresql.%s, so the last rules that "
-			    "worked stay: %s",
+		log_warning(
+			"PostgreSQL does not accept postgresql.%s, so the last rules that worked stay: %s",
 			keys[s->file], text);
 	memcpy(state->refused, text, sizeof(text));
 }
@@ -178,8 +178,8 @@ void seq_rules_write_step(struct co *co)
 		put(s, ".edited", &s->edited);
 		CO_WAIT(co);
 		buf_done(&s->edited);
-		log_warning("replacing pg_hba.conf, which was edited by hand%s; put such rules "
-			    "into postgresql.pg_hba",
+		log_warning(
+			"replacing pg_hba.conf, which was edited by hand%s; put such rules into postgresql.pg_hba",
 			co->ok ? " and is kept as pg_hba.conf.edited" : "");
 	}
 	state->hash = 0;

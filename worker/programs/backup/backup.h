@@ -19,8 +19,8 @@
 #define RESTORE_NOTE RESTORE_NOTE_START "time_us=%lld replaces_timeline=%lld"
 
 #define REPOSITORY_LOST                                                                            \
-	"the backup repository is lost: %s. Mount it again, or correct backup.repository; if it "  \
-	"is gone for good, run pgregentctl backup new-repository"
+	"the backup repository is lost: %s. "                                                      \
+	"Mount it again, or correct backup.repository; if it is gone for good, run pgregentctl backup new-repository"
 
 /* One database system in a stanza. */
 struct repo {

@@ -163,8 +163,8 @@ static struct path doubt_about_newer(const struct repo *r, const struct lineage 
 	if (json_path_int(record, VERIFIED_FIELD_FAILED_MS) != 0)
 		return path_of("the last verification of a backup has failed");
 	if (json_object_get(record, VERIFIED_FIELD_UNREADABLE) != NULL)
-		return path_of("the result of the last verification could not be read; pgregentctl "
-			       "backup verify writes a new one");
+		return path_of(
+			"the result of the last verification could not be read; pgregentctl backup verify writes a new one");
 	struct foreign found = foreign_find(r, l);
 	return found.segment[0] != '\0'
 		       ? path_of("the archive has a false WAL segment, %s", found.segment)
@@ -181,8 +181,8 @@ static void respond_evidence(struct job *j, const struct set *sets, size_t count
 		oldest = sets[i].kept ? sets[i].label : oldest;
 	}
 	respond_with(j, EXPIRE_FIELD_EVIDENCE,
-		json_sprintf("full_backups=%zu expired=%zu oldest_kept=%s newest=%s timeline=%lld "
-			     "retention_count=%lld retention_s=%lld",
+		json_sprintf(
+			"full_backups=%zu expired=%zu oldest_kept=%s newest=%s timeline=%lld retention_count=%lld retention_s=%lld",
 			count, count - kept, oldest, option_text(j, EXPIRE_OPTION_AFTER),
 			(long long)request_number(j, BACKUP_REQUEST_TIMELINE),
 			(long long)option_number(j, EXPIRE_OPTION_COUNT),

@@ -60,8 +60,7 @@ static bool get(const struct job *j, const char *name, const char *to)
 		if (wait_more(&w))
 			continue;
 		files_write(pause.s, "");
-		fail("could not fetch %s within backup.fetch_timeout of %lld s: not using the "
-		     "archive for %d s",
+		fail("could not fetch %s within backup.fetch_timeout of %lld s: not using the archive for %d s",
 			name, (long long)limit_s, PAUSE_S);
 	}
 	return c.status == 0;

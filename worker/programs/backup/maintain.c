@@ -51,8 +51,7 @@ static void check_settings(struct job *j)
 	if (!PQgetisnull(rows, 0, 1))
 		respond_with(j, MAINTAIN_FIELD_RIVAL, text_json(PQgetvalue(rows, 0, 1)));
 	if (!str_eq(PQgetvalue(rows, 0, 0), "on"))
-		fail("archive_mode is %s until PostgreSQL is restarted: run pgregentctl restart "
-		     "with the cluster's name and --rolling",
+		fail("archive_mode is %s until PostgreSQL is restarted: run pgregentctl restart with the cluster's name and --rolling",
 			PQgetvalue(rows, 0, 0));
 	PQclear(rows);
 	PQfinish(conn);
@@ -200,8 +199,7 @@ static bool move_future_aside(const struct repo *r)
 		return false;
 	dates_list_future(r, paths);
 	if (json_array_size(paths) > 0 && (!dates_show_wrong_future(r) || !aside_is_possible(r)))
-		fail("the backup %s is dated in the future: correct the clock of this node, or "
-		     "run pgregentctl backup set-aside if it is right",
+		fail("the backup %s is dated in the future: correct the clock of this node, or run pgregentctl backup set-aside if it is right",
 			json_path_or_empty(last, "label"));
 	for (size_t i = 0; i < json_array_size(paths); i++) {
 		gate_need_leader(r->j, request_number(r->j, BACKUP_REQUEST_TIMELINE));

@@ -100,13 +100,11 @@ void step_bootstrap(struct job *j)
 	int major = postgres_major(j);
 	if (request_text(j, BACKUP_REQUEST_OWN_CONFIG)[0] != '\0' &&
 		repo_open(j, BACKUP_REQUEST_OWN, "", 0, &own))
-		fail("the stanza \"%s\", into which the new cluster would archive, is in use: set "
-		     "another backup.stanza",
+		fail("the stanza \"%s\", into which the new cluster would archive, is in use: set another backup.stanza",
 			own.stanza);
 	source_plan(j, &repo, &plan);
 	if (repo.major != major)
-		fail("backup.bootstrap_from: the stanza \"%s\" is of PostgreSQL %d, and "
-		     "postgresql.bin_dir has %d: name the programs of that version",
+		fail("backup.bootstrap_from: the stanza \"%s\" is of PostgreSQL %d, and postgresql.bin_dir has %d: name the programs of that version",
 			repo.stanza, repo.major, major);
 	struct backup b = plan_find(&repo, plan.backup);
 	json_auto_t *saved = request_number(j, BACKUP_REQUEST_SOURCE_SETTINGS) != SETTINGS_OWN

@@ -59,9 +59,7 @@ struct backup plan_find(const struct repo *r, const char *label)
 		if (str_eq(repo_backup(r, i).label, label))
 			return repo_backup(r, i);
 	}
-	fail("the repository of this member has no backup %s. If it is a directory, all members "
-	     "must "
-	     "share it",
+	fail("the repository of this member has no backup %s. If it is a directory, all members must share it",
 		label);
 }
 
@@ -93,11 +91,8 @@ static void refuse_other_version(const struct repo *r, const char *label, int64_
 	}
 	if (major == 0 || major == r->major)
 		return;
-	fail("the target is %s the major upgrade from PostgreSQL %ld to %ld%s, and a restore does "
-	     "not "
-	     "change the version. On another machine, pgregent init --from-backup with this --to "
-	     "and "
-	     "the --bin-dir of PostgreSQL %ld makes a cluster with that data",
+	fail("the target is %s the major upgrade from PostgreSQL %ld to %ld%s, and a restore does not change the version. "
+	     "On another machine, pgregent init --from-backup with this --to and the --bin-dir of PostgreSQL %ld makes a cluster with that data",
 		major < r->major ? "before" : "after", major < r->major ? major : r->major,
 		major < r->major ? r->major : major,
 		major < r->major && label == NULL ? " or its first backup" : "", major);
@@ -163,8 +158,7 @@ void plan_make(const struct repo *r, struct restore *plan)
 	if (b.json == NULL && t.kind == TARGET_IS_TIME)
 		refuse_other_version(r, NULL, t.wall_us);
 	if (b.json == NULL || !str_copy(plan->backup, sizeof(plan->backup), b.label))
-		fail("no backup in the history of timeline %lld had ended before the target: see "
-		     "pgregentctl backup list",
+		fail("no backup in the history of timeline %lld had ended before the target: see pgregentctl backup list",
 			(long long)l.timeline);
 	plan->timeline = l.timeline;
 	uint64_t last = repo_last_segment(r, l.timeline).lsn;
@@ -205,8 +199,7 @@ static void check_reserves(void)
 	json_object_foreach(reserves, dir, bytes)
 	{
 		if (free_bytes_in(dir) < json_integer_value(bytes))
-			fail("there is no room for a second copy of the data in %s: the restore "
-			     "was stopped before the volume was full",
+			fail("there is no room for a second copy of the data in %s: the restore was stopped before the volume was full",
 				dir);
 	}
 }
@@ -277,8 +270,6 @@ void plan_check_tablespaces(const struct repo *r, const char *label)
 {
 	const char *place = plan_new_tablespace(r, label);
 	if (place != NULL)
-		fail("the tablespace in %s was created after backup %s, so WAL replay would "
-		     "overwrite its files: choose a target after a later backup, or restore on "
-		     "another host with backup.bootstrap_from",
+		fail("the tablespace in %s was created after backup %s, so WAL replay would overwrite its files: choose a target after a later backup, or restore on another host with backup.bootstrap_from",
 			place, label);
 }

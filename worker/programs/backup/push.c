@@ -44,8 +44,7 @@ static bool give_up(const struct job *j, const struct wal_file *f)
 	if (!control.valid || f->timeline == 0 || f->timeline >= pg_control_timeline(&control))
 		return false;
 	fprintf(stderr,
-		"pgregent-backup: not archiving %s: its timeline has ended, and the archive has "
-		"another version of the file\n",
+		"pgregent-backup: not archiving %s: its timeline has ended, and the archive has another version of the file\n",
 		f->name);
 	return true;
 }
@@ -134,8 +133,7 @@ void step_push(struct job *j, const char *file)
 	struct wal_file f = wal_file_parse(slash != NULL ? slash + 1 : file, (uint32_t)st.st_size);
 	enum push_verdict verdict = await_verdict(&r, &f);
 	if (verdict == PUSH_REFUSE || verdict == PUSH_UNDECIDED)
-		fail("not archiving %s: it is not known to be part of the leader's history. Only "
-		     "WAL that was written with the leader key is archived",
+		fail("not archiving %s: it is not known to be part of the leader's history. Only WAL that was written with the leader key is archived",
 			f.name);
 	if (verdict == PUSH_DROP) {
 		fprintf(stderr,

@@ -251,9 +251,7 @@ static _Noreturn void explain(const char *log)
 	char cause[500] = "PostgreSQL was killed", detail[300] = "";
 	if (log_has(log, TARGET_MISSED, cause, sizeof(cause))) {
 		log_has(log, "last completed transaction", detail, sizeof(detail));
-		fail("the archived WAL ends before the target%s%s. pgregentctl backup list names a "
-		     "segment that is missing in between; the target latest restores all WAL "
-		     "before it",
+		fail("the archived WAL ends before the target%s%s. pgregentctl backup list names a segment that is missing in between; the target latest restores all WAL before it",
 			detail[0] != '\0' ? ": the " : "", detail);
 	}
 	if (!log_has(log, "PANIC: ", cause, sizeof(cause)))

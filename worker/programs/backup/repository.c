@@ -228,16 +228,14 @@ bool repo_open(
 void repo_need(const struct job *j, struct repo *out)
 {
 	if (request_text(j, BACKUP_REQUEST_SYSTEM_ID)[0] == '\0')
-		fail("the cluster is not initialized: for a new cluster from a repository, set "
-		     "backup.bootstrap_from");
+		fail("the cluster is not initialized: for a new cluster from a repository, set backup.bootstrap_from");
 	if (repo_open(j, BACKUP_REQUEST_OWN, request_text(j, BACKUP_REQUEST_SYSTEM_ID), 0, out))
 		return;
 	if (request_flag(j, BACKUP_REQUEST_PRIMARY) &&
 		json_array_size(json_object_get(out->info, "db")) == 0 &&
 		stanza_loss(out).s[0] != '\0')
 		fail(REPOSITORY_LOST, stanza_loss(out).s);
-	fail("the repository has nothing of this cluster in stanza \"%s\": see pgregentctl "
-	     "status. If it is a directory, all members must share it",
+	fail("the repository has nothing of this cluster in stanza \"%s\": see pgregentctl status. If it is a directory, all members must share it",
 		out->stanza);
 }
 

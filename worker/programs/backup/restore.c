@@ -359,8 +359,7 @@ static void extend_to_latest(
 		fail("the timeline has changed since the restore began");
 	struct pg_control k = data_control(repo->j->data.s);
 	if (k.valid && pg_control_timeline(&k) > r->timeline)
-		fail("the archive has no WAL of timeline %lld yet, on which this member is: give "
-		     "--timeline %lld to restore without it",
+		fail("the archive has no WAL of timeline %lld yet, on which this member is: give --timeline %lld to restore without it",
 			(long long)pg_control_timeline(&k), (long long)r->timeline);
 	*wal = path_of("%s/pg_wal", repo->j->data.s);
 	p->more_wal = files_exist(wal->s) ? wal->s : NULL;
@@ -378,9 +377,8 @@ static void check_latest_reached(const struct repo *repo, const struct replay *p
 	lineage_parse(buf_str(&history), p->timeline, &l);
 	if (old.valid && old.checkpoint_tli == timeline && l.count > 0 &&
 		l.rows[l.count - 1].end < old.checkpoint_lsn)
-		fail("WAL replay ended at segment %s, before this member's last checkpoint: the "
-		     "archive and pg_wal lack the WAL between them. Give --timeline %lld to "
-		     "restore without the later commits",
+		fail("WAL replay ended at segment %s, before this member's last checkpoint: the archive and pg_wal lack the WAL between them. "
+		     "Give --timeline %lld to restore without the later commits",
 			segment_name(repo, timeline, l.rows[l.count - 1].end).s,
 			(long long)timeline);
 }
@@ -427,9 +425,7 @@ static int64_t promote_copy(const struct repo *repo, const struct restore *r, js
 	if (replay.more_wal != NULL)
 		check_latest_reached(repo, &replay, r->timeline);
 	if (faults.len > 0)
-		fail("the restored data is damaged: %.200s Choose an earlier target, or restore "
-		     "the "
-		     "rest on another machine with pgregent init --from-backup",
+		fail("the restored data is damaged: %.200s Choose an earlier target, or restore the rest on another machine with pgregent init --from-backup",
 			buf_str(&faults));
 	return replay.timeline;
 }
@@ -482,9 +478,9 @@ void restore_step_set_aside(struct job *j)
 		bool archived = layout_data_is_archived(j);
 		respond_with(j, RESTORE_FIELD_ARCHIVED, json_boolean(archived));
 		fail("%s. %s", obstacle.s,
-			archived ? "The repository has all of the old data, so a clone replaces it"
-				 : "The old data may have commits that the repository lacks: "
-				   "pgregentctl reinit deletes it, and clones the leader");
+			archived
+				? "The repository has all of the old data, so a clone replaces it"
+				: "The old data may have commits that the repository lacks: pgregentctl reinit deletes it, and clones the leader");
 	}
 	copies_set_aside(j, request_of(j).data_id);
 }

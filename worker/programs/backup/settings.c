@@ -101,8 +101,7 @@ void settings_save(const struct repo *r)
 			add_authority(r, json_path_text(doc, OWN_SETTINGS_FIELD_STATE_DIR), doc);
 		error = add_files(doc, r->j->data.s, config_dir)
 				? push(r, doc, &output)
-				: "a configuration file of PostgreSQL is unreadable, or larger "
-				  "than 1 MB";
+				: "a configuration file of PostgreSQL is unreadable, or larger than 1 MB";
 	}
 	if (error != NULL)
 		json_object_set_new(
@@ -125,8 +124,7 @@ json_t *settings_read(const struct repo *r, const struct backup *b)
 		bool ok = repo_try(r, ASK_S, (const char *[]){ "repo-get", file.s, NULL }, &output);
 		json_auto_t *doc = ok ? json_read(buf_str(&output), output.len, NULL) : NULL;
 		if (!json_is_object(json_object_get(doc, "dynamic")))
-			fail("could not read the original's settings from %s in the repository: "
-			     "without that file, those of the backup are used",
+			fail("could not read the original's settings from %s in the repository: without that file, those of the backup are used",
 				file.s);
 		int64_t saved_s = json_path_int(doc, "saved");
 		return saved_s + OUTDATED_S > b->start_s ? json_incref(doc) : NULL;
@@ -169,8 +167,7 @@ json_t *settings_choose(const struct repo *r, const json_t *saved, const char *d
 		saved_settings_restore(saved != NULL ? saved : of_backup, own, choice, omitted);
 	replay_with(r->j, dynamic, own);
 	if (saved == NULL)
-		printf("warning: the settings and pg_hba are those of the backup's time, because "
-		       "the repository has no later ones\n");
+		printf("warning: the settings and pg_hba are those of the backup's time, because the repository has no later ones\n");
 	for (size_t i = 0; i < json_array_size(omitted); i++)
 		printf("warning: not restored: %s\n",
 			json_string_value(json_array_get(omitted, i)));

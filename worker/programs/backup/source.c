@@ -82,15 +82,14 @@ static void open_source(struct job *j, struct repo *out)
 		fail("the stanza \"%s\" has nothing of PostgreSQL %d; its newest data is of %d",
 			newest.stanza, asked, newest.major);
 	if (!has_backup(out))
-		fail("the stanza \"%s\" has no backup of its PostgreSQL %d. To restore another "
-		     "version that the cluster ran, without the commits of this one, name it with "
-		     "--from-version or backup.bootstrap_from.version",
+		fail("the stanza \"%s\" has no backup of its PostgreSQL %d. "
+		     "To restore another version that the cluster ran, without the commits of this one, name it with --from-version or backup.bootstrap_from.version",
 			out->stanza, out->major);
 	if (!str_eq(out->system_id, newest.system_id))
-		source_warn(
-			j, json_sprintf("this is data of PostgreSQL %d, and the original ran "
-					"PostgreSQL %d afterwards: those commits are not restored",
-				   out->major, newest.major));
+		source_warn(j,
+			json_sprintf(
+				"this is data of PostgreSQL %d, and the original ran PostgreSQL %d afterwards: those commits are not restored",
+				out->major, newest.major));
 }
 
 void source_plan(struct job *j, struct repo *out, struct restore *plan)

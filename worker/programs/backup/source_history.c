@@ -76,10 +76,9 @@ static _Noreturn void refuse(
 				choices.len > 0 ? ", " : "", (long long)list[i].timeline,
 				time_text(times_s[i]).s);
 	}
-	fail("the archive's history forks: choose a timeline with --timeline or "
-	     "backup.bootstrap_from.timeline. The last leader that the repository knows of was on "
-	     "timeline %lld; a later one is of a failover, or of a server that was promoted by "
-	     "hand. The choices are %s",
+	fail("the archive's history forks: choose a timeline with --timeline or backup.bootstrap_from.timeline. "
+	     "The last leader that the repository knows of was on timeline %lld; a later one is of a failover, or of a server that was promoted by hand. "
+	     "The choices are %s",
 		(long long)list[0].timeline, buf_str(&choices));
 }
 
@@ -93,8 +92,7 @@ void source_find_timeline(struct repo *r, const char *target)
 	list[0] = read_branch(r, proven, &times_s[0]);
 	for (int64_t timeline = proven + 1; timeline <= highest; timeline++) {
 		if (count == BRANCHES_MAX)
-			fail("the archive has more than %d timelines since the last backup: choose "
-			     "one with --timeline or backup.bootstrap_from.timeline",
+			fail("the archive has more than %d timelines since the last backup: choose one with --timeline or backup.bootstrap_from.timeline",
 				BRANCHES_MAX);
 		list[count] = read_branch(r, timeline, &times_s[count]);
 		if (list[count].wal_end == 0 || list[count].history[0] == '\0')
@@ -130,17 +128,16 @@ static void warn_of_note(struct job *j, const struct repo *r)
 	json_auto_t *note = leader_note_read(r);
 	const char *by = json_path_str(note, "ended.by"), *to = json_path_text(note, "ended.to");
 	if (json_path_text(note, "false_segment") != NULL)
-		source_warn(j, json_sprintf("the original had found a false WAL segment in its "
-					    "archive, %.24s: the data from there on is not the "
-					    "leader's, and its later commits were never archived",
-				       json_path_text(note, "false_segment")));
+		source_warn(j,
+			json_sprintf(
+				"the original had found a false WAL segment in its archive, %.24s: the data from there on is not the leader's, and its later commits were never archived",
+				json_path_text(note, "false_segment")));
 	if (by == NULL)
 		return;
 	struct path at = time_text(json_path_int(note, "ended.at"));
 	struct path why =
 		str_eq(by, "demotion")
-			? path_of("with a demotion at %s. The history went on at the "
-				  "other site%s%.300s",
+			? path_of("with a demotion at %s. The history went on at the other site%s%.300s",
 				  at.s, to != NULL ? ", " : "", to != NULL ? to : "")
 		: to != NULL
 			? path_of("with a move at %s. The history went on in the %.600s", at.s, to)
@@ -232,8 +229,8 @@ static bool compare_stanza(struct job *j, const struct repo *chosen, const char 
 	enum branch_relation relation = relation_to(chosen, &other, &archived_s);
 	if (relation == BRANCH_NOTHING_NEW)
 		return true;
-	json_t *text = text_json(path_of("the stanza %s is of the same database, and has %s the "
-					 "stanza %s%s; its last WAL file is of %s",
+	json_t *text = text_json(path_of(
+		"the stanza %s is of the same database, and has %s the stanza %s%s; its last WAL file is of %s",
 		name,
 		relation == BRANCH_CONTINUES ? "the commits after the end of" : "commits that",
 		chosen->stanza, relation == BRANCH_CONTINUES ? "" : " lacks",
@@ -250,8 +247,9 @@ void source_find_continuation(struct job *j, const struct repo *chosen)
 	AUTO(buf) unreadable = BUF_INIT(OUTPUT_MAX);
 	warn_of_note(j, chosen);
 	if (!repo_try(chosen, ASK_S, (const char *[]){ "repo-ls", "archive", NULL }, &names)) {
-		source_warn(j, json_string("could not list the other stanzas of the repository, "
-					   "which may have later commits of this database"));
+		source_warn(j,
+			json_string(
+				"could not list the other stanzas of the repository, which may have later commits of this database"));
 		return;
 	}
 	for (const char *line = buf_str(&names); *line != '\0'; line += strspn(line, "\n")) {
@@ -261,9 +259,9 @@ void source_find_continuation(struct job *j, const struct repo *chosen)
 			buf_addf(&unreadable, "%s%s", unreadable.len > 0 ? ", " : "", name.s);
 	}
 	if (unreadable.len > 0)
-		source_warn(j, text_json(path_of("could not check whether these stanzas have later "
-						 "commits of this database, because they cannot be "
-						 "read with these settings: %.*s",
-				       UNREADABLE_NAMES, buf_str(&unreadable))
-						 .s));
+		source_warn(j,
+			text_json(path_of(
+				"could not check whether these stanzas have later commits of this database, because they cannot be read with these settings: %.*s",
+				UNREADABLE_NAMES, buf_str(&unreadable))
+					  .s));
 }

@@ -57,8 +57,7 @@ static void check_upgraded(const struct job *j, const struct repo *r)
 		(str_eq(r->system_id, j->u.new_system_id) ||
 			repo_open(j, BACKUP_REQUEST_OWN, j->u.old_system_id, 0, &old)))
 		return;
-	fail("the stanza \"%s\" belongs to the database system %s, and this is %s: set another "
-	     "backup.stanza",
+	fail("the stanza \"%s\" belongs to the database system %s, and this is %s: set another backup.stanza",
 		r->stanza, r->system_id, own);
 }
 
@@ -103,8 +102,7 @@ static void move_remains_aside(struct job *j, const struct repo *r, bool only_ch
 		if (json_object_size(found) == 0)
 			continue;
 		if (request_text(j, BACKUP_REQUEST_DIRECTORY)[0] == '\0')
-			fail("%s in the repository still has files: move or remove them with the "
-			     "tools of that storage, or set another backup.repository",
+			fail("%s in the repository still has files: move or remove them with the tools of that storage, or set another backup.repository",
 				dir.s);
 		respond_with(j, REPAIR_FIELD_REMAINS, text_json(aside_shown(j, aside.s).s));
 		if (!only_check)
@@ -133,8 +131,7 @@ void step_new_repository(struct job *j)
 	open_stanza(j, &r);
 	struct path loss = stanza_loss(&r);
 	if (loss.s[0] == '\0' && r.db_count > 0)
-		fail("%s is not lost, so nothing was changed. To use another repository, set "
-		     "backup.repository on all members first",
+		fail("%s is not lost, so nothing was changed. To use another repository, set backup.repository on all members first",
 			request_text(j, BACKUP_REQUEST_PLACE));
 	respond_with(j, REPAIR_FIELD_PLACE, text_json(request_text(j, BACKUP_REQUEST_PLACE)));
 	respond_with(j, BACKUP_FIELD_LOST, text_json(loss.s));

@@ -172,17 +172,15 @@ static void fail_before_target(const struct search *s)
 		timeline = l->rows[i].timeline;
 	struct wal_place gap = { timeline, end };
 	if (!timelines_gap(r, l, &gap) || gap.lsn > end + r->segment_size)
-		fail("the archived WAL ends before the target (%s): a segment is missing or "
-		     "incomplete after %s. Choose an earlier target",
+		fail("the archived WAL ends before the target (%s): a segment is missing or incomplete after %s. Choose an earlier target",
 			last_commit(s).s,
 			lineage_segment_name(r, l, end - end % r->segment_size).s);
 	struct path other = { "" };
 	if (gap.timeline != timeline && repo_last_segment(r, timeline).lsn >= gap.lsn)
-		other = path_of(". Timeline %lld has WAL after that point, with commits that the "
-				"cluster may have discarded: --timeline %lld restores from it",
+		other = path_of(
+			". Timeline %lld has WAL after that point, with commits that the cluster may have discarded: --timeline %lld restores from it",
 			(long long)timeline, (long long)timeline);
-	fail("the archived WAL ends before the target (%s): the archive lacks the segment %s. "
-	     "Choose a target that pgregentctl backup list shows%s",
+	fail("the archived WAL ends before the target (%s): the archive lacks the segment %s. Choose a target that pgregentctl backup list shows%s",
 		last_commit(s).s, segment_name(r, gap.timeline, gap.lsn).s, other.s);
 }
 
@@ -201,10 +199,8 @@ static void accept_end(
 	out->ended_early = true;
 	if (newest.timeline != l->timeline && !plan->timeline_fixed) {
 		snprintf(out->text, sizeof(out->text),
-			"the archived WAL of the abandoned timeline %lld ends BEFORE THE TARGET "
-			"(%.80s). If that timeline had later commits that were never archived, "
-			"they "
-			"are missing",
+			"the archived WAL of the abandoned timeline %lld ends BEFORE THE TARGET (%.80s). "
+			"If that timeline had later commits that were never archived, they are missing",
 			(long long)l->timeline, last_commit(s).s);
 		return;
 	}
@@ -214,17 +210,14 @@ static void accept_end(
 	int64_t until_s = last.archived_s > first_s ? last.archived_s : first_s;
 	int64_t unarchived_us = stop_first_unarchived_us(r, l, last);
 	if (unarchived_us <= target_us)
-		fail("the archived WAL ends before the target: the commit of %s is only in pg_wal. "
-		     "Repair archiving, or choose an earlier time or latest",
+		fail("the archived WAL ends before the target: the commit of %s is only in pg_wal. Repair archiving, or choose an earlier time or latest",
 			time_text(unarchived_us).s);
 	if (target_us > until_s * 1000000)
-		fail("the archived WAL ends before the target: its last segment is of %s (%s). "
-		     "Choose a time up to then, or latest",
+		fail("the archived WAL ends before the target: its last segment is of %s (%s). Choose a time up to then, or latest",
 			time_text(until_s * 1000000).s, last_commit(s).s);
 	snprintf(out->text, sizeof(out->text),
-		"the archive has no commit after the target (%.80s). Its last segment was stored "
-		"at "
-		"%.40s; if archiving lagged then, later commits are missing",
+		"the archive has no commit after the target (%.80s). "
+		"Its last segment was stored at %.40s; if archiving lagged then, later commits are missing",
 		last_commit(s).s, time_text(last.archived_s * 1000000).s);
 }
 
@@ -299,9 +292,7 @@ void stop_confine(
 	wal_reader_seek(&wal, from);
 	while (wal_reader_next(&wal, &record) && record.lsn < until) {
 		if (record.kind == WAL_CREATE_TABLESPACE && record.lsn >= from)
-			fail("a tablespace was created after backup %s, and WAL replay would write "
-			     "into its location: choose a target before that, or after a later "
-			     "backup",
+			fail("a tablespace was created after backup %s, and WAL replay would write into its location: choose a target before that, or after a later backup",
 				plan->backup);
 		if (until == UINT64_MAX && record.kind == WAL_COMMIT && record.lsn >= b.stop_lsn)
 			*stop = (struct stop){ .lsn = record.lsn, .inclusive = true };

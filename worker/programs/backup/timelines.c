@@ -93,8 +93,7 @@ void lineage_need_own(const struct repo *r, struct lineage *out)
 {
 	lineage_own(r, out);
 	if (out->timeline != 1 && out->count == 0)
-		fail("neither pg_wal nor the archive has the history of the primary's timeline "
-		     "%lld",
+		fail("neither pg_wal nor the archive has the history of the primary's timeline %lld",
 			(long long)out->timeline);
 }
 
@@ -172,9 +171,8 @@ void timelines_refuse_ambiguity(const struct repo *r)
 		leader_history_place(&g.history, timeline, 0) != HISTORY_OUTSIDE)
 		return;
 	timelines_newest(r, &l);
-	fail("the archive has timeline %lld, which the DCS does not know. Give --timeline %lld if "
-	     "the DCS was recovered from an older state, or --timeline %lld if a server was "
-	     "promoted by hand",
+	fail("the archive has timeline %lld, which the DCS does not know. "
+	     "Give --timeline %lld if the DCS was recovered from an older state, or --timeline %lld if a server was promoted by hand",
 		(long long)timeline, (long long)timeline, (long long)l.timeline);
 }
 

@@ -37,8 +37,7 @@ static void need_reserve(const char *dir, int64_t more_bytes)
 	text_of_bytes(room.free_bytes, &text);
 	buf_adds(&text, " are free, and ");
 	text_of_bytes(room.reserve_bytes, &text);
-	fail("there is no room for a second copy of the data in %s: %s must stay free for "
-	     "PostgreSQL",
+	fail("there is no room for a second copy of the data in %s: %s must stay free for PostgreSQL",
 		dir, buf_str(&text));
 }
 

@@ -93,8 +93,8 @@ static bool give_back(struct node *n, const char *own, bool full, bool *helped)
 			continue;
 		/* In older versions a snapshot that arrives meanwhile corrupts the member. */
 		if (self.committed - m.applied > BEHIND_MAX) {
-			log_info("could not defragment etcd member %s: it is behind the leader; "
-				 "trying again later entries=%lld",
+			log_info(
+				"could not defragment etcd member %s: it is behind the leader; trying again later entries=%lld",
 				place->text, (long long)(self.committed - m.applied));
 			continue;
 		}

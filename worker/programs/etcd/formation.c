@@ -57,8 +57,7 @@ static void decide_known(const struct raft_settings *s, const struct partner *p,
 	const char *name = json_path_str(me, "name");
 	if (self->is == PARTNER_RUNS) {
 		wait_for(out,
-			"another etcd responds at raft.self_addr %s: two nodes have the same one, "
-			"or its port belongs to another program",
+			"another etcd responds at raft.self_addr %s: two nodes have the same one, or its port belongs to another program",
 			s->self.text);
 		return;
 	}
@@ -81,15 +80,13 @@ static bool is_confused(const struct raft_settings *s, const struct partner *par
 		if (partners[i].is != PARTNER_CONFUSED)
 			continue;
 		wait_for(out,
-			"%s of raft.partner_addrs is this node itself, but raft.self_addr is %s: "
-			"each node needs its own address there",
+			"%s of raft.partner_addrs is this node itself, but raft.self_addr is %s: each node needs its own address there",
 			s->partners[i].text, s->self.text);
 		return true;
 	}
 	if (self->is == PARTNER_CONFUSED)
 		wait_for(out,
-			"another node responds at raft.self_addr %s: each needs its own address "
-			"there",
+			"another node responds at raft.self_addr %s: each needs its own address there",
 			s->self.text);
 	return self->is == PARTNER_CONFUSED;
 }
@@ -119,9 +116,7 @@ void forming_decide(const struct raft_settings *s, const struct partner *partner
 			buf_addf(&away, "%s%s", away.len > 0 ? ", " : "", s->partners[i].text);
 		} else if (strcmp(p->names, own) != 0) {
 			wait_for(out,
-				"the nodes have different member lists: %s at %s, %s here. Each "
-				"needs its own address in raft.self_addr and all others in "
-				"raft.partner_addrs",
+				"the nodes have different member lists: %s at %s, %s here. Each needs its own address in raft.self_addr and all others in raft.partner_addrs",
 				p->names, s->partners[i].text, own);
 			return;
 		}
@@ -198,8 +193,7 @@ static bool is_agreed(struct node *n, const json_t *members, const json_t *names
 			continue;
 		if (!str_in_list(at, own, ',')) {
 			node_waits(n,
-				"%s is an etcd member, but is not in raft.partner_addrs here: add "
-				"it, or remove it from raft.partner_addrs on the other nodes",
+				"%s is an etcd member, but is not in raft.partner_addrs here: add it, or remove it from raft.partner_addrs on the other nodes",
 				at);
 			return false;
 		}
@@ -259,8 +253,8 @@ static void enter(struct node *n, const struct forming_plan *plan)
 	json_auto_t *done = NULL;
 	const char *id = own_id(n, list);
 	if (id != NULL) {
-		log_warning("%s has lost its etcd data: removing it, so that it rejoins as a new "
-			    "member",
+		log_warning(
+			"%s has lost its etcd data: removing it, so that it rejoins as a new member",
 			n->set.self.text);
 		done = ask_etcd(n, base, "/cluster/member/remove", json_pack("{s:s}", "ID", id),
 			CHANGE_MS, why, sizeof(why));
@@ -271,8 +265,8 @@ static void enter(struct node *n, const struct forming_plan *plan)
 			json_pack("{s:[s],s:b}", "peerURLs", url, "isLearner", 1), CHANGE_MS, why,
 			sizeof(why));
 		if (done != NULL)
-			log_info("%s has joined as an etcd learner, and becomes a voting member "
-				 "when it has caught up",
+			log_info(
+				"%s has joined as an etcd learner, and becomes a voting member when it has caught up",
 				n->set.self.text);
 	}
 	/* For some seconds after each change etcd refuses the next. */
@@ -302,8 +296,7 @@ bool forming_may_found(struct node *n)
 		node_waits(n, "%s", err.text);
 	else if (etcd_version_is_unsafe(n->etcd.version))
 		node_waits(n,
-			"could not create the embedded etcd cluster: etcd %s can lose data in a "
-			"crash; waiting until 3.5.6 or later is installed as %s",
+			"could not create the embedded etcd cluster: etcd %s can lose data in a crash; waiting until 3.5.6 or later is installed as %s",
 			n->etcd.version, n->etcd.program);
 	else
 		return true;

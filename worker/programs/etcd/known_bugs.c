@@ -45,8 +45,8 @@ void etcd_warn_of_bugs(const char *version, bool recovers)
 	for (unsigned i = 0; i < ARRAY_LEN(bugs); i++) {
 		int fixed_in = bugs[i].fixed_in[minor - MINOR_FIRST];
 		if (patch < fixed_in && (recovers || !bugs[i].of_recovery))
-			log_warning("known bug in etcd %s: %s; starting it anyway, upgrade to "
-				    "3.%d.%d or later",
+			log_warning(
+				"known bug in etcd %s: %s; starting it anyway, upgrade to 3.%d.%d or later",
 				version, bugs[i].effect, minor, fixed_in);
 	}
 }

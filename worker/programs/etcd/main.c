@@ -51,8 +51,7 @@ static enum err_code leave_root(const char *name, struct err *err)
 	name = name != NULL ? name : "postgres";
 	if (agent_user_named(name, &user, NULL) != ERR_OK)
 		return err_set(err, ERR_NOTFOUND, 0,
-			"the embedded etcd does not run as root, and there is no user %s: name one "
-			"with --user",
+			"the embedded etcd does not run as root, and there is no user %s: name one with --user",
 			name);
 	if (!agent_user_choose(&user) || !root_give_up())
 		return err_set(err, ERR_SYS, errno, "could not switch to user %s", name);

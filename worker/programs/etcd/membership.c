@@ -94,8 +94,8 @@ static void tell_held(struct node *n, const char *place)
 	if (strcmp(place, n->held) == 0)
 		return;
 	if (place[0] != '\0')
-		log_info("%s is not in raft.partner_addrs here, but remains a voting member until "
-			 "the other nodes remove it too",
+		log_info(
+			"%s is not in raft.partner_addrs here, but remains a voting member until the other nodes remove it too",
 			place);
 	str_copy_or_empty(n->held, sizeof(n->held), place);
 }
@@ -115,8 +115,7 @@ static void tell_apart(struct node *n, const json_t *members)
 	const char *place = p != NULL ? p->text : "";
 	if (place[0] != '\0' && strcmp(place, n->apart) != 0)
 		log_error(
-			"%s belongs to a separate etcd cluster, and two cannot be merged: stop the "
-			"agent of one, remove *.etcd from its raft.data_dir, and start it again",
+			"%s belongs to a separate etcd cluster, and two cannot be merged: stop the agent of one, remove *.etcd from its raft.data_dir, and start it again",
 			place);
 	str_copy_or_empty(n->apart, sizeof(n->apart), place);
 }

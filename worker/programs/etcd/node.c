@@ -108,22 +108,22 @@ enum err_code node_read(struct node *n, struct err *err)
 static void say_what_it_is(const struct node *n)
 {
 	if (access(n->set.journal, F_OK) == 0)
-		log_warning("%s belongs to Patroni's own raft, which uses another protocol: its "
-			    "members cannot join the embedded etcd, and its keys are not migrated. "
-			    "See docs/by-hand/migrate.md",
+		log_warning(
+			"%s belongs to Patroni's own raft, which uses another protocol: its members cannot join the embedded etcd, and its keys are not migrated. "
+			"See docs/by-hand/migrate.md",
 			n->set.journal);
 	if (n->set.managed)
 		return;
 	if (n->set.self.text[0] == '\0')
-		log_info("no raft.self_addr: this node runs no etcd member and connects to its "
-			 "partners");
+		log_info(
+			"no raft.self_addr: this node runs no etcd member and connects to its partners");
 	else if (n->set.partner_count == 0)
-		log_warning("the embedded etcd has only one member: the DCS is lost if this "
-			    "machine fails");
+		log_warning(
+			"the embedded etcd has only one member: the DCS is lost if this machine fails");
 	else if (n->set.partner_count == 1)
-		log_warning("two nodes alone cannot fail over: when one is down, the other has no "
-			    "majority. Run a third voting etcd member on any small machine: "
-			    "pgregent --witness CONFIG");
+		log_warning(
+			"two nodes alone cannot fail over: when one is down, the other has no majority. "
+			"Run a third voting etcd member on any small machine: pgregent --witness CONFIG");
 }
 
 static const char other_node[] =
@@ -288,12 +288,11 @@ static enum etcd_begin begin_with_data(struct node *n)
 	n->snapshot_until_ms = 0;
 	if (!files_recovery_wanted(&n->set))
 		return ETCD_GOES_ON;
-	log_warning("recovering the embedded etcd from this node's data, without its other "
-		    "members; they rejoin automatically");
+	log_warning(
+		"recovering the embedded etcd from this node's data, without its other members; they rejoin automatically");
 	if (!files_have_snapshot(&n->set))
-		log_warning("etcd has saved no snapshot within %d s: when the other members have "
-			    "rejoined, compare their revisions as docs/reference/embedded-etcd.md "
-			    "describes",
+		log_warning(
+			"etcd has saved no snapshot within %d s: when the other members have rejoined, compare their revisions as docs/reference/embedded-etcd.md describes",
 			SNAPSHOT_MS / 1000);
 	return ETCD_ALONE;
 }
@@ -319,8 +318,8 @@ static void start_with_data(struct node *n)
 static void leave_old_data(struct node *n)
 {
 	struct err err = ERR_INIT;
-	log_warning("the other nodes have removed this node from the etcd cluster: renaming its "
-		    "old data directory");
+	log_warning(
+		"the other nodes have removed this node from the etcd cluster: renaming its old data directory");
 	if (files_put_aside(&n->set, &err) != ERR_OK)
 		node_waits(n, "%s", err.text);
 	else
@@ -364,8 +363,7 @@ static void step(struct node *n)
 		leave_old_data(n);
 	else if (etcd_has_data(&n->set, &has_data, &err) != ERR_OK)
 		node_waits(n,
-			"%s: this node remains a voting member, and etcd starts when it can be "
-			"read",
+			"%s: this node remains a voting member, and etcd starts when it can be read",
 			err.text);
 	else if (has_data)
 		start_with_data(n);

@@ -102,8 +102,7 @@ static enum err_code read_version(struct etcd *e, const char *text, struct err *
 		      go_major == 1 && go_minor < 13;
 	if (major < 3 || (major == 3 && minor < 4) || old_go)
 		return err_set(err, ERR_STATE, 0,
-			"%s is too old: etcd 3.4 or newer, built with Go 1.13 or newer, is needed; "
-			"found %s%s",
+			"%s is too old: etcd 3.4 or newer, built with Go 1.13 or newer, is needed; found %s%s",
 			e->program, e->version, old_go ? " built with an older Go" : "");
 	e->after_35 = major > 3 || minor > 5;
 	return ERR_OK;
@@ -114,10 +113,7 @@ enum err_code etcd_find(struct etcd *e, struct err *err)
 	AUTO(buf) text = BUF_INIT(65536);
 	if (!program_find_etcd(e->program, sizeof(e->program)))
 		return err_set(err, ERR_NOTFOUND, 0,
-			"section raft needs the program etcd (Debian: apt-get install "
-			"etcd-server; Enterprise Linux 9: dnf --enablerepo=pgdg-rhel9-extras "
-			"install etcd); it is not in PATH (%s), /usr/bin, "
-			"/usr/local/bin, /opt/etcd",
+			"section raft needs the program etcd (Debian: apt-get install etcd-server; Enterprise Linux 9: dnf --enablerepo=pgdg-rhel9-extras install etcd); it is not in PATH (%s), /usr/bin, /usr/local/bin, /opt/etcd",
 			getenv("PATH") != NULL ? getenv("PATH") : "");
 	struct child c = etcd_process((const char *[]){ e->program, "--version", NULL }, 0);
 	enum err_code rc = child_run(&c, VERSION_MS, &text, err);
@@ -170,8 +166,7 @@ static void take_reason(struct etcd *e, const char *text)
 {
 	const char *hint = "";
 	if (strstr(text, "too many learner") != NULL)
-		hint = ": etcd 3.5.1 to 3.5.19 stored the membership in a way that 3.6 misreads; "
-		       "start 3.5.26 or a later 3.5 on all nodes first, then 3.6";
+		hint = ": etcd 3.5.1 to 3.5.19 stored the membership in a way that 3.6 misreads; start 3.5.26 or a later 3.5 on all nodes first, then 3.6";
 	snprintf(e->reason, sizeof(e->reason), "%.290s%s", text, hint);
 }
 

@@ -79,8 +79,7 @@ enum err_code files_mounted(
 		if (is_above(m.mnt_dir, s->dir) && hasmntopt(&m, MNTOPT_NOAUTO) == NULL &&
 			!is_mounted(mounts, m.mnt_dir))
 			rc = err_set(err, ERR_STATE, 0,
-				"%s is not mounted yet, although %s lists it, and %s has no etcd "
-				"data: waiting for the mount",
+				"%s is not mounted yet, although %s lists it, and %s has no etcd data: waiting for the mount",
 				m.mnt_dir, fstab, s->dir);
 	}
 	if (f != NULL)
@@ -161,8 +160,7 @@ int files_recover(const struct raft_settings *s)
 	}
 	if (!there && !s->managed) {
 		fprintf(stderr,
-			"pgregent: this node has no etcd data in %s: run the command on one that "
-			"has\n",
+			"pgregent: this node has no etcd data in %s: run the command on one that has\n",
 			s->dir);
 		return 1;
 	}
@@ -177,8 +175,7 @@ int files_recover(const struct raft_settings *s)
 		return 1;
 	int fd = open(path, O_RDWR | O_CLOEXEC | O_NOFOLLOW);
 	if (fd < 0 || fcntl(fd, F_GETLK, &l) < 0 || l.l_type == F_UNLCK) {
-		printf("The agent of this node is not running: at its next start, etcd continues "
-		       "with this node's data and without the lost members.\n");
+		printf("The agent of this node is not running: at its next start, etcd continues with this node's data and without the lost members.\n");
 		return 0;
 	}
 	if (l.l_pid > 0) /* 0: it runs in another container, and looks by itself */
@@ -186,13 +183,11 @@ int files_recover(const struct raft_settings *s)
 	for (struct wait w = wait_begin(RECOVER_WAIT_MS, 100); files_recovery_wanted(s);) {
 		if (!wait_more(&w)) {
 			fprintf(stderr,
-				"pgregent: the embedded etcd does not respond after %d s; see the "
-				"agent's log\n",
+				"pgregent: the embedded etcd does not respond after %d s; see the agent's log\n",
 				RECOVER_WAIT_MS / 1000);
 			return 1;
 		}
 	}
-	printf("The embedded etcd responds again. Lost members rejoin automatically when their "
-	       "machines return.\n");
+	printf("The embedded etcd responds again. Lost members rejoin automatically when their machines return.\n");
 	return 0;
 }

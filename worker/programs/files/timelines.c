@@ -63,8 +63,7 @@ enum err_code timelines_hold(
 		return rc;
 	if (last > own && last - own > TIMELINES_MAX)
 		return err_set(err, ERR_LIMIT, 0,
-			"timeline %u is in use and this server is on %u: at most %d timeline IDs "
-			"can be skipped",
+			"timeline %u is in use and this server is on %u: at most %d timeline IDs can be skipped",
 			last, own, TIMELINES_MAX);
 	for (uint64_t n = (uint64_t)own + 1; n <= last; n++) {
 		char path[LIMIT_PATH + 32];

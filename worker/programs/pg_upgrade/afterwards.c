@@ -55,9 +55,7 @@ static void update_extensions(PGconn *conn, struct buf *failed)
 					" AND ordinary_owner IS NOT NULL");
 	for (int i = 0; i < PQntuples(rows); i++)
 		buf_addf(failed,
-			"extension %s of database %s was not updated, because the update could run "
-			"code of the role %s as a superuser: check that role's objects in it, and "
-			"run ALTER EXTENSION ... UPDATE\n",
+			"extension %s of database %s was not updated, because the update could run code of the role %s as a superuser: check that role's objects in it, and run ALTER EXTENSION ... UPDATE\n",
 			PQgetvalue(rows, i, 0), PQdb(conn), PQgetvalue(rows, i, 1));
 	PQclear(rows);
 	execute_each(conn,

@@ -23,15 +23,12 @@ static void check_exchange(struct check *k)
 	const struct job *j = k->j;
 	struct path a = path_of("%s/a", k->dir.s), b = path_of("%s/b", k->dir.s);
 	if (mkdir(j->work.s, 0700) < 0 && errno != EEXIST)
-		fail("could not create %s: %m; the directory above the data directory must be "
-		     "writable",
+		fail("could not create %s: %m; the directory above the data directory must be writable",
 			j->work.s);
 	files_remove(k->dir.s);
 	files_make_dir(k->dir.s, 0700);
 	if (link(path_of("%s/PG_VERSION", j->data.s).s, a.s) < 0)
-		fail("could not make a hard link from %s to %s: %m; the data directory must not be "
-		     "a "
-		     "mount point",
+		fail("could not make a hard link from %s to %s: %m; the data directory must not be a mount point",
 			j->data.s, j->work.s);
 	files_write(b.s, "");
 	if (renameat2(AT_FDCWD, a.s, AT_FDCWD, b.s, RENAME_EXCHANGE) < 0)
@@ -84,9 +81,7 @@ static void check_debian_cluster(struct check *k)
 					path_of("'%s'", request_text(k->j, STEP_REQUEST_DATA_DIR))
 						.s) != NULL))
 			report(k, LEVEL_WARNING,
-				"%s names this data directory, so purging the package "
-				"postgresql-%d would DELETE THE UPGRADED DATA: move that directory "
-				"out of %s before you remove the package",
+				"%s names this data directory, so purging the package postgresql-%d would DELETE THE UPGRADED DATA: move that directory out of %s before you remove the package",
 				dir.s, (int)k->j->u.from, version.s);
 	}
 }
@@ -116,19 +111,15 @@ static void check_slots(struct check *k, PGconn *conn)
 		bool logical = str_eq(PQgetvalue(rows, i, 1), "logical");
 		if (logical && k->j->u.from >= 17 && str_eq(PQgetvalue(rows, i, 2), "f"))
 			report(k, LEVEL_ERROR,
-				"logical slot %s has no consumer, and pg_upgrade refuses a slot "
-				"with "
-				"unread changes: start the consumer, or drop the slot",
+				"logical slot %s has no consumer, and pg_upgrade refuses a slot with unread changes: start the consumer, or drop the slot",
 				name);
 		else if (logical && k->j->u.from < 17)
 			report(k, LEVEL_WARNING,
-				"logical slot %s will be lost: its consumer needs a new slot and "
-				"snapshot",
+				"logical slot %s will be lost: its consumer needs a new slot and snapshot",
 				name);
 		else if (!logical && !is_member(k, name))
 			report(k, LEVEL_WARNING,
-				"physical slot %s will be lost: its consumer needs a new base "
-				"backup",
+				"physical slot %s will be lost: its consumer needs a new base backup",
 				name);
 	}
 	PQclear(rows);
@@ -144,10 +135,7 @@ static void check_outside_standbys(struct check *k, PGconn *conn)
 	for (int i = 0; i < PQntuples(rows); i++) {
 		if (!is_member(k, PQgetvalue(rows, i, 0)))
 			report(k, LEVEL_WARNING,
-				"%s at %s streams WAL and is not a member: a standby cluster does "
-				"not "
-				"follow the upgrade, and must be created again: run pgregentctl "
-				"reinit CLUSTER --from-remote there afterwards",
+				"%s at %s streams WAL and is not a member: a standby cluster does not follow the upgrade, and must be created again: run pgregentctl reinit CLUSTER --from-remote there afterwards",
 				PQgetvalue(rows, i, 0), PQgetvalue(rows, i, 1));
 	}
 	PQclear(rows);
@@ -161,8 +149,7 @@ static void check_archiver(struct check *k, PGconn *conn)
 			       "current_setting('archive_mode') <> 'off'");
 	if (PQntuples(rows) > 0)
 		report(k, LEVEL_WARNING,
-			"archiving fails at %s, and the WAL of the old version is not archived "
-			"after the upgrade: no backup will reach its last commits",
+			"archiving fails at %s, and the WAL of the old version is not archived after the upgrade: no backup will reach its last commits",
 			PQgetvalue(rows, 0, 0));
 	PQclear(rows);
 }
@@ -182,9 +169,7 @@ static void check_prepared_transactions(struct check *k, PGconn *conn)
 					"pg_prepared_xacts ORDER BY prepared LIMIT 1");
 	if (PQntuples(rows) > 0)
 		report(k, LEVEL_ERROR,
-			"the prepared transaction %s of database %s cannot be upgraded: let its "
-			"manager end it, or run COMMIT PREPARED or ROLLBACK PREPARED. "
-			"pg_prepared_xacts lists all",
+			"the prepared transaction %s of database %s cannot be upgraded: let its manager end it, or run COMMIT PREPARED or ROLLBACK PREPARED. pg_prepared_xacts lists all",
 			PQgetvalue(rows, 0, 0), PQgetvalue(rows, 0, 1));
 	PQclear(rows);
 }
@@ -195,9 +180,7 @@ static void check_access_to_leader(struct check *k)
 	PGconn *conn = sql_leader(k->j, &why);
 	if (conn == NULL)
 		report(k, LEVEL_WARNING,
-			"this replica will need a full base backup, because it cannot read files "
-			"on the "
-			"leader as the rewind user or the superuser: %s",
+			"this replica will need a full base backup, because it cannot read files on the leader as the rewind user or the superuser: %s",
 			buf_str(&why));
 	PQfinish(conn);
 }
@@ -213,9 +196,7 @@ static int64_t check_with_pg_upgrade(struct check *k)
 		report(k, LEVEL_ERROR, "pg_upgrade --check: %s", buf_str(&why));
 	else if (verdict == VERDICT_NO_LOGIN)
 		report(k, LEVEL_WARNING,
-			"pg_upgrade --check cannot log in over the Unix socket, so its checks run "
-			"only "
-			"while writes are paused: %s",
+			"pg_upgrade --check cannot log in over the Unix socket, so its checks run only while writes are paused: %s",
 			buf_str(&why));
 	return clock_boot_ms() - began_ms;
 }

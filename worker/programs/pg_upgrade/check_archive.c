@@ -92,13 +92,11 @@ static void check_earlier_attempt(struct check *k, const char *restore_command)
 		struct path name = find_earlier_attempt(k, restore_command, &earlier);
 		if (name.s[0] != '\0')
 			report(k, LEVEL_ERROR,
-				"the WAL archive of PostgreSQL %d already has %s, probably from an "
-				"upgrade that was taken back: move that archive away",
+				"the WAL archive of PostgreSQL %d already has %s, probably from an upgrade that was taken back: move that archive away",
 				(int)k->j->u.to, name.s);
 	} else if (earlier.phase == PGU_REVERTED && earlier.to == k->j->u.to) {
 		report(k, LEVEL_ERROR,
-			"the WAL archive of PostgreSQL %d may have files of the upgrade that was "
-			"taken back: move that archive away, and give --archive-ready",
+			"the WAL archive of PostgreSQL %d may have files of the upgrade that was taken back: move that archive away, and give --archive-ready",
 			(int)k->j->u.to);
 	}
 }
@@ -139,8 +137,7 @@ static void check_pgbackrest(struct check *k, const char *named)
 	argv[ARRAY_LEN(argv) - 2] = wal.s;
 	if (!reads || !run(k, dir, argv, &output))
 		report(k, LEVEL_ERROR,
-			"%s cannot read PostgreSQL %d, so WAL archiving and backups would stop: "
-			"install a newer pgBackRest on all nodes. It reports: %.400s",
+			"%s cannot read PostgreSQL %d, so WAL archiving and backups would stop: install a newer pgBackRest on all nodes. It reports: %.400s",
 			program.s, (int)k->j->u.to, output_cause(&output));
 }
 
@@ -195,14 +192,11 @@ static enum archive check_command(struct check *k, const char *name, const char 
 	}
 	if (by_walg)
 		report(k, LEVEL_ERROR,
-			"%s would use one WAL archive for both versions, that of %s: name only a "
-			"bucket instead, as with WAL_S3_BUCKET",
+			"%s would use one WAL archive for both versions, that of %s: name only a bucket instead, as with WAL_S3_BUCKET",
 			name, walg_prefix_variable());
 	else
 		report(k, LEVEL_ERROR,
-			"%s would use one WAL archive for both versions: put $(cat PG_VERSION) "
-			"into "
-			"its path, or give --archive-ready if the archive keeps them apart",
+			"%s would use one WAL archive for both versions: put $(cat PG_VERSION) into its path, or give --archive-ready if the archive keeps them apart",
 			name);
 	return ARCHIVE_OTHER;
 }

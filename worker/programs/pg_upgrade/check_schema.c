@@ -74,9 +74,7 @@ static void check_extension(struct check *k, PGconn *scratch, const json_t *use)
 			users_of(use).s, args[1], version);
 	else if (differs)
 		report(k, LEVEL_WARNING,
-			"extension %s of %s has no update path from %s to %s: after the upgrade, "
-			"drop "
-			"it and create it again, as its manual describes",
+			"extension %s of %s has no update path from %s to %s: after the upgrade, drop it and create it again, as its manual describes",
 			args[0], users_of(use).s, args[1], version);
 	PQclear(rows);
 }
@@ -123,8 +121,7 @@ static bool report_owner_code(struct check *k, const struct owner_code *code)
 	json_t *unused;
 	if (json_object_size(code->found) > 0)
 		report(k, LEVEL_ERROR,
-			"the upgrade would give code of ordinary roles the rights of a "
-			"superuser. " OWNER_CODE_ADVICE);
+			"the upgrade would give code of ordinary roles the rights of a superuser. " OWNER_CODE_ADVICE);
 	json_object_foreach(code->found, sentence, unused)
 	{
 		report(k, LEVEL_ERROR, "%s", sentence);
@@ -137,8 +134,7 @@ void check_owner_code(struct check *k)
 	struct owner_code code = owner_code_of_server(k->local);
 	if (!report_owner_code(k, &code) && code.in_statistics && k->j->u.to >= 18)
 		report(k, LEVEL_WARNING,
-			"the planner statistics will be collected again instead of copied: the "
-			"copy would run an ordinary role's domain constraint as a superuser");
+			"the planner statistics will be collected again instead of copied: the copy would run an ordinary role's domain constraint as a superuser");
 	json_decref(code.found);
 }
 
@@ -152,8 +148,7 @@ static void report_restore_errors(struct check *k, const struct buf *output)
 		if (str_starts(at, expected.s))
 			continue;
 		report(k, LEVEL_ERROR,
-			"the trial restore of the schema failed (--skip-trial leaves it out): "
-			"%.600s",
+			"the trial restore of the schema failed (--skip-trial leaves it out): %.600s",
 			at);
 		return;
 	}
@@ -171,10 +166,8 @@ static bool dump_has_locks(struct check *k)
 	if (wanted <= sessions * each)
 		return true;
 	report(k, LEVEL_WARNING,
-		"the schema is not restored on trial, and the pause is not predicted: a dump of "
-		"%lld "
-		"tables would use up the locks of the running server. The upgrade itself has "
-		"enough locks. For a trial, raise max_locks_per_transaction to %lld and restart",
+		"the schema is not restored on trial, and the pause is not predicted: a dump of %lld tables would use up the locks of the running server. "
+		"The upgrade itself has enough locks. For a trial, raise max_locks_per_transaction to %lld and restart",
 		(long long)tables, (long long)(wanted / sessions + 1));
 	return false;
 }

@@ -67,9 +67,7 @@ void data_refuse_mounts(const struct job *j)
 		fail("could not read /proc/self/mounts: %m");
 	for (const struct mntent *m; (m = getmntent(mounts)) != NULL;) {
 		if (str_starts(m->mnt_dir, below.s))
-			fail("%s is a mount point inside the data directory: mount it elsewhere, "
-			     "and "
-			     "make a symbolic link to it",
+			fail("%s is a mount point inside the data directory: mount it elsewhere, and make a symbolic link to it",
 				m->mnt_dir);
 	}
 	endmntent(mounts);
@@ -123,9 +121,7 @@ void step_undo(struct job *j)
 	/* The key of an aborted upgrade stays in the DCS. If somebody runs pg_upgrade --link by
 	 * hand later, the new server may already have written to these files. */
 	if (!files_exist(control.s) && data_major(j->other.s) != j->u.to)
-		fail("not restoring %s, because %s is missing: pg_upgrade was probably run by "
-		     "hand, "
-		     "so move its new data directory into place",
+		fail("not restoring %s, because %s is missing: pg_upgrade was probably run by hand, so move its new data directory into place",
 			control.s, j->other.s);
 	if (!files_exist(control.s) && rename(path_of("%s.old", control.s).s, control.s) < 0)
 		fail("could not restore %s: %m", control.s);

@@ -70,11 +70,9 @@ json_t *cluster_describe(const struct job *j)
 	const char *text = PQntuples(rows) == 1 ? PQgetvalue(rows, 0, 0) : "";
 	json_t *old = json_read_str(text);
 	if (json_path_str(old, "user") == NULL)
-		fail("could not read the locale of template0 and the name of the bootstrap "
-		     "superuser");
+		fail("could not read the locale of template0 and the name of the bootstrap superuser");
 	if (json_path_str(old, "invalid") != NULL)
-		fail("pg_upgrade refuses a database that an interrupted DROP DATABASE has left "
-		     "invalid: drop %s again",
+		fail("pg_upgrade refuses a database that an interrupted DROP DATABASE has left invalid: drop %s again",
 			json_path_str(old, "invalid"));
 	PQclear(rows);
 	PQfinish(conn);

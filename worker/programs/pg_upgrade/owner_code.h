@@ -10,9 +10,8 @@
 #include "worker/programs/pg_upgrade/upgrade.h"
 
 #define OWNER_CODE_ADVICE                                                                          \
-	"Read that code. If you trust it, and it is not SECURITY DEFINER, make a superuser its "   \
-	"owner until the upgrade is done (ALTER FUNCTION or ALTER DOMAIN ... OWNER TO); "          \
-	"otherwise drop what uses it"
+	"Read that code. "                                                                         \
+	"If you trust it, and it is not SECURITY DEFINER, make a superuser its owner until the upgrade is done (ALTER FUNCTION or ALTER DOMAIN ... OWNER TO); otherwise drop what uses it"
 
 struct owner_code {
 	json_t *found;	    /* an object, with a sentence for each case as its keys */

@@ -66,8 +66,7 @@ void programs_need(struct job *j)
 	struct path program;
 	bool old = programs_find(j, j->u.from, &j->old_bin);
 	if (!old || !programs_find(j, j->u.to, &j->new_bin))
-		fail("could not find the programs of PostgreSQL %d: install them, or name their "
-		     "directory with %s",
+		fail("could not find the programs of PostgreSQL %d: install them, or name their directory with %s",
 			old ? j->u.to : j->u.from, old ? "--bin-dir" : "postgresql.bin_dir");
 	for (unsigned i = 0; i < ARRAY_LEN(names); i++) {
 		if (!program_find(j->new_bin.s, names[i], program.s, sizeof(program.s)))

@@ -221,10 +221,7 @@ static void check_origins(struct check *k, PGconn *scratch)
 	PQfinish(old);
 	if (needed > limit || (needed > 0 && before > limit))
 		report(k, needed > limit ? LEVEL_ERROR : LEVEL_WARNING,
-			"there are %lld subscriptions, and PostgreSQL %d limits them and their "
-			"table "
-			"copies to %lld: run pgregentctl edit-config -p "
-			"max_active_replication_origins=%lld, which takes effect with the upgrade",
+			"there are %lld subscriptions, and PostgreSQL %d limits them and their table copies to %lld: run pgregentctl edit-config -p max_active_replication_origins=%lld, which takes effect with the upgrade",
 			(long long)needed, (int)k->j->u.to, (long long)limit,
 			(long long)(before > needed ? before : needed));
 }
@@ -249,7 +246,6 @@ void rehearsal_start(struct check *k)
 	}
 	files_write(auto_conf.s, buf_str(&few));
 	if (!pg_ctl(k, "start", false, &output))
-		fail("could not start PostgreSQL %d with this member's shared_preload_libraries: "
-		     "%s",
+		fail("could not start PostgreSQL %d with this member's shared_preload_libraries: %s",
 			(int)k->j->u.to, output_end(&output));
 }

@@ -71,8 +71,7 @@ struct path subscriptions_obstacle(const json_t *all)
 	{
 		if (value_of(s, COPYING) != NULL)
 			return path_of(
-				"subscription %s of database %s is still copying the table %s: "
-				"wait until that has ended, or drop the subscription",
+				"subscription %s of database %s is still copying the table %s: wait until that has ended, or drop the subscription",
 				value_of(s, NAME), json_path_str(s, "database"),
 				value_of(s, COPYING));
 	}

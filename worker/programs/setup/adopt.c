@@ -89,8 +89,7 @@ static enum err_code query(const struct setup *s, const char *sql, json_t **out,
 	enum err_code rc = ERR_OK;
 	if (PQresultStatus(result) != (out != NULL ? PGRES_TUPLES_OK : PGRES_COMMAND_OK))
 		rc = err_set(err, ERR_STATE, 0,
-			"--adopt needs a running server that the superuser %s reaches without a "
-			"password, at --socket-dir %s and --port %d: %.*s",
+			"--adopt needs a running server that the superuser %s reaches without a password, at --socket-dir %s and --port %d: %.*s",
 			s->user, s->socket_dir, s->o.port, (int)strcspn(why, "\n"), why);
 	else if (out != NULL && (*out = json_read(PQgetvalue(result, 0, 0),
 					 (size_t)PQgetlength(result, 0, 0), err)) == NULL)
@@ -131,10 +130,7 @@ static enum err_code take_rules(struct setup *s, const char *file, const char *k
 			memmem(p, len, ",@", 2) != NULL ||
 			json_array_append_new(lines, json_stringn(p, len)) < 0)
 			return err_set(err, ERR_STATE, 0,
-				"%s includes another file, continues a line or is not UTF-8, so "
-				"its rules "
-				"cannot be given to the other nodes: write each rule on one line "
-				"there",
+				"%s includes another file, continues a line or is not UTF-8, so its rules cannot be given to the other nodes: write each rule on one line there",
 				setting(s, file));
 	}
 	return ERR_OK;
@@ -193,9 +189,7 @@ static enum err_code check_debian(const struct setup *s, struct err *err)
 	buf_adds(&text, "\n");
 	if (read_file(path, &text, NULL) == ERR_OK && strstr(buf_str(&text), "\nauto") != NULL)
 		return err_set(err, ERR_STATE, 0,
-			"Debian starts this server at boot, which only the agent may do from now "
-			"on: "
-			"run sed -i s/^auto/manual/ %s",
+			"Debian starts this server at boot, which only the agent may do from now on: run sed -i s/^auto/manual/ %s",
 			path);
 	return ERR_OK;
 }
@@ -208,24 +202,19 @@ static enum err_code check_server(struct setup *s, struct err *err)
 		return err_set(err, ERR_STATE, 0, "this server is a standby: adopt its primary");
 	if (private_exists(s->data_dir, "patroni.dynamic.json"))
 		return err_set(err, ERR_STATE, 0,
-			"Patroni or pgregent manages this server already: see "
-			"docs/by-hand/migrate.md");
+			"Patroni or pgregent manages this server already: see docs/by-hand/migrate.md");
 	if (setting(s, "synchronous_standby_names")[0] != '\0')
 		return err_set(err, ERR_STATE, 0,
-			"this server has synchronous_standby_names, which the agent must manage: "
-			"reset it");
+			"this server has synchronous_standby_names, which the agent must manage: reset it");
 	if (str_eq(setting(s, "ssl"), "on") && !s->o.replace_certificate &&
 		(strstr(certificate, "snakeoil") == NULL || setting(s, "ssl_ca_file")[0] != '\0'))
 		return err_set(err, ERR_STATE, 0,
-			"the cluster's certificate would replace %s, and clients that verify it or "
-			"log in "
-			"by certificate would fail: --replace-certificate allows that",
+			"the cluster's certificate would replace %s, and clients that verify it or log in by certificate would fail: --replace-certificate allows that",
 			certificate);
 	const char *rival = json_path_str(s->adopted, "tls_by_alter_system");
 	if (rival != NULL)
 		return err_set(err, ERR_STATE, 0,
-			"%s is set in postgresql.auto.conf, which would override the cluster's TLS "
-			"settings: run ALTER SYSTEM RESET %s, without a reload",
+			"%s is set in postgresql.auto.conf, which would override the cluster's TLS settings: run ALTER SYSTEM RESET %s, without a reload",
 			rival, rival);
 	bool has_conf = private_read(s->data_dir, "postgresql.conf", &conf, NULL) == ERR_OK;
 	if (!in_data_dir(s, "config_file", "postgresql.conf") && has_conf &&
@@ -308,18 +297,14 @@ enum err_code adopt_prepare(struct setup *s, struct err *err)
 		return rc;
 	snprintf(s->reached_at, sizeof(s->reached_at), "%s", s->socket_dir);
 	snprintf(s->socket_dir, sizeof(s->socket_dir), "%s", setting(s, "unix_socket_directories"));
-	printf("Adopting %s. Only the agent may start this server from now on: disable its old "
-	       "service.\n",
+	printf("Adopting %s. Only the agent may start this server from now on: disable its old service.\n",
 		s->data_dir);
-	printf("Unlogged tables are not replicated: a switchover, a failover or a restart of the "
-	       "agent empties them.\n");
+	printf("Unlogged tables are not replicated: a switchover, a failover or a restart of the agent empties them.\n");
 	if (json_path_str(s->adopted, "altered") != NULL)
-		printf("These settings of ALTER SYSTEM take precedence over pgregentctl "
-		       "edit-config: %s\n",
+		printf("These settings of ALTER SYSTEM take precedence over pgregentctl edit-config: %s\n",
 			json_path_str(s->adopted, "altered"));
 	if (!restart)
-		printf("Restart it once with pgregentctl restart, so that all settings take "
-		       "effect.\n");
+		printf("Restart it once with pgregentctl restart, so that all settings take effect.\n");
 	return ERR_OK;
 }
 

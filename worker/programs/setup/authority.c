@@ -56,8 +56,7 @@ static json_t *read_authority(const char *path, struct err *err)
 	if (can_sign(authority))
 		return json_incref(authority);
 	err_set(err, ERR_INVAL, 0,
-		"--authority %s: the file has no certificate authority with its private key. "
-		"Allowed are the file of pgregent authority, and a node's " AUTHORITIES_FILE,
+		"--authority %s: the file has no certificate authority with its private key. Allowed are the file of pgregent authority, and a node's " AUTHORITIES_FILE,
 		path);
 	return NULL;
 }
@@ -92,11 +91,11 @@ enum err_code authority_match(const struct setup *s, struct err *err)
 	json_auto_t *given = read_authority(s->o.authority, err);
 	if (given == NULL)
 		return err->code;
-	return is_own(s, given) ? ERR_OK
-				: err_set(err, ERR_CONFLICT, 0,
-					  "--authority would have no effect: this machine is the "
-					  "node %s of cluster %s already, which has another one",
-					  s->name, s->node.scope);
+	return is_own(s, given)
+		       ? ERR_OK
+		       : err_set(err, ERR_CONFLICT, 0,
+				 "--authority would have no effect: this machine is the node %s of cluster %s already, which has another one",
+				 s->name, s->node.scope);
 }
 
 enum err_code command_authority(struct setup *s, struct err *err)
@@ -119,8 +118,8 @@ enum err_code command_authority(struct setup *s, struct err *err)
 	AUTO_ROOT root = root_for_new_file(ROOT_WRITES_OUTPUT, path);
 	if (file_write(path, pem.data, pem.len, o, err) != ERR_OK)
 		return err->code;
-	printf("Wrote postgres-ca.crt and its private key to %s. Keep that file secret, and away "
-	       "from the nodes.\nAfter their loss, give it to pgregent init --authority.\n",
+	printf("Wrote postgres-ca.crt and its private key to %s. "
+	       "Keep that file secret, and away from the nodes.\nAfter their loss, give it to pgregent init --authority.\n",
 		path);
 	return ERR_OK;
 }

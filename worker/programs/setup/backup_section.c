@@ -28,8 +28,7 @@ static json_t *read_section(const char *option, const char *where, struct err *e
 		json_t *section = where[0] == '/' ? json_pack("{s:s}", "repository", where) : NULL;
 		if (section == NULL)
 			err_set(err, ERR_INVAL, 0,
-				"--%s %s: allowed are the absolute path of a directory, and a YAML "
-				"file with the section backup",
+				"--%s %s: allowed are the absolute path of a directory, and a YAML file with the section backup",
 				option, where);
 		return section;
 	}
@@ -91,8 +90,7 @@ enum err_code backup_check_machine(const struct setup *s, const json_t *section,
 		return ERR_OK;
 	if (repository[0] == '/' && access(repository, W_OK | X_OK) < 0)
 		return err_set(err, ERR_SYS, 0,
-			"%s cannot write to the backup repository %s (%s): all nodes must share "
-			"that directory",
+			"%s cannot write to the backup repository %s (%s): all nodes must share that directory",
 			s->user, repository, strerror(errno));
 	return backup_find_program(json_path_text(section, "program"), program, err);
 }
@@ -116,8 +114,7 @@ static enum err_code check_source(
 		source->stanza);
 	if (access(path, R_OK) < 0)
 		return err_set(err, ERR_SYS, 0,
-			"%s cannot read %s (%s): --from-stanza names the original in its "
-			"repository",
+			"%s cannot read %s (%s): --from-stanza names the original in its repository",
 			s->user, path, strerror(errno));
 	AUTO_FD fd = open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC);
 	if (fd < 0 || read(fd, start, sizeof(start) - 1) <= 0)
@@ -142,8 +139,7 @@ static enum err_code check_stanza_is_free(
 	if (access(path, F_OK) < 0)
 		return ERR_OK;
 	return err_set(err, ERR_CONFLICT, 0,
-		"the repository %s has the stanza %s of another cluster: restore that with "
-		"--from-backup, or give another --cluster or backup.stanza",
+		"the repository %s has the stanza %s of another cluster: restore that with --from-backup, or give another --cluster or backup.stanza",
 		directory_of(own), own->stanza);
 }
 
@@ -152,8 +148,7 @@ static enum err_code check_section(struct setup *s, struct err *err)
 	const char *rival = backup_rival_setting(s->adopted);
 	if (rival != NULL)
 		return err_set(err, ERR_CONFLICT, 0,
-			"the configuration of the running server sets %s, which --backup must set: "
-			"remove that setting, or leave out --backup",
+			"the configuration of the running server sets %s, which --backup must set: remove that setting, or leave out --backup",
 			rival);
 	struct backup_settings set;
 	json_auto_t *tree = json_pack("{s:O,s:{}}", "backup", s->backup, "bootstrap");
@@ -183,14 +178,12 @@ enum err_code backup_check_first(struct setup *s, json_t *section, bool own_stan
 		rival = backup_rival_setting(json_object_get(s->tree, "postgresql"));
 	if (rival != NULL)
 		return err_set(err, ERR_CONFLICT, 0,
-			"the cluster's configuration sets %s, which --backup must set: remove that "
-			"setting first",
+			"the cluster's configuration sets %s, which --backup must set: remove that setting first",
 			rival);
 	enum err_code rc = backup_settings_read(tree, &set, err);
 	if (rc == ERR_OK && !own_stanza && check_stanza_is_free(s, &set.own, err) != ERR_OK)
 		rc = err_set(err, ERR_CONFLICT, 0,
-			"the repository has the stanza %s of another cluster: also give "
-			"backup.stanza=NAME",
+			"the repository has the stanza %s of another cluster: also give backup.stanza=NAME",
 			set.own.stanza);
 	backup_settings_done(&set);
 	return rc;

@@ -23,8 +23,7 @@ static enum err_code check_machine(struct setup *s, struct err *err)
 						      : "main";
 	if (!registry_name_ok(scope))
 		return err_set(err, ERR_INVAL, 0,
-			"--cluster %s: allowed are up to 63 letters, digits, \".\", \"_\" and "
-			"\"-\"",
+			"--cluster %s: allowed are up to 63 letters, digits, \".\", \"_\" and \"-\"",
 			scope);
 	snprintf(s->node.scope, sizeof(s->node.scope), "%s", scope);
 	enum err_code rc = machine_identity(s, s->o.standby_of != NULL ? s->token.host : NULL, err);
@@ -98,8 +97,7 @@ static enum err_code create_node(struct setup *s, struct err *err)
 		printf("Its backups go to the stanza %s.\n", json_path_str(s->backup, "stanza"));
 	if (s->backup != NULL && json_path_text(s->backup, "cipher_pass") == NULL &&
 		s->o.authority == NULL)
-		printf("The repository is not encrypted, so it does not get the key of "
-		       "postgres-ca.crt. Save that with: pgregent authority FILE\n");
+		printf("The repository is not encrypted, so it does not get the key of postgres-ca.crt. Save that with: pgregent authority FILE\n");
 	return ERR_OK;
 }
 
@@ -120,17 +118,13 @@ static enum err_code first_token(struct setup *s, struct buf *out, struct err *e
 static void print_first_step(const struct setup *s)
 {
 	if (s->o.standby_of != NULL)
-		printf("This cluster is a read-only standby of %s. pgregentctl status shows when "
-		       "it "
-		       "has copied the data and streams.\n\n",
+		printf("This cluster is a read-only standby of %s. pgregentctl status shows when it has copied the data and streams.\n\n",
 			json_path_or_empty(s->registry, "site.scope"));
 	else if (s->o.from_backup != NULL)
-		printf("The agent restores the data with its roles; pgregentctl status shows when "
-		       "that has ended.\n\n");
+		printf("The agent restores the data with its roles; pgregentctl status shows when that has ended.\n\n");
 	else if (s->o.adopt)
-		printf("The rules of the old pg_hba.conf stay in force. If they do not admit the "
-		       "applications' hosts, add one with pgregentctl edit-config --add-hba "
-		       "RULE.\n\n");
+		printf("The rules of the old pg_hba.conf stay in force. "
+		       "If they do not admit the applications' hosts, add one with pgregentctl edit-config --add-hba RULE.\n\n");
 	else
 		printf("Create a role and a database with: pgregentctl create-app NAME\n\n");
 }

@@ -33,8 +33,7 @@ enum err_code join_read_token(struct setup *s, const char *given, struct err *er
 			return err_wrap(err, "could not read the token from standard input");
 		if (rc != ERR_OK)
 			return err_set(err, ERR_INVAL, 0,
-				"a token is needed, as an argument or on standard input: pgregent "
-				"token on a node of the cluster prints one");
+				"a token is needed, as an argument or on standard input: pgregent token on a node of the cluster prints one");
 	}
 	text_input_trim(text);
 	/* The whole line that pgregent token prints is accepted too. */
@@ -69,15 +68,11 @@ json_t *join_call(const struct setup *s, const json_t *identity, const char *op,
 	}
 	if (err->code == ERR_SYS)
 		err_set(err, ERR_SYS, 0,
-			"could not connect to %s port %d (%s): check that the agent runs there, "
-			"and "
-			"that the port is open",
+			"could not connect to %s port %d (%s): check that the agent runs there, and that the port is open",
 			t->host, t->port, strerror(err->sys_errno));
 	else if (err->code == ERR_DENIED)
 		err_set(err, ERR_DENIED, 0,
-			"the server at %s port %d is not the cluster of this token, and was sent "
-			"nothing: "
-			"the token is from another cluster, or from before a node left this one",
+			"the server at %s port %d is not the cluster of this token, and was sent nothing: the token is from another cluster, or from before a node left this one",
 			t->host, t->port);
 	return NULL;
 }
@@ -92,8 +87,7 @@ static enum err_code check_their_ports(const char *host, const json_t *list, str
 	for (unsigned i = 0; i < count; i++) {
 		if (errors[i] != 0)
 			return err_set(err, ERR_SYS, 0,
-				"could not connect to %s port %d (%s): open that port between the "
-				"nodes",
+				"could not connect to %s port %d (%s): open that port between the nodes",
 				host, ports[i], strerror(errors[i]));
 	}
 	return ERR_OK;
@@ -175,9 +169,7 @@ static enum err_code await_membership(struct setup *s, struct err *err)
 			return ERR_OK;
 	} while (wait_more(&w));
 	return err_set(err, ERR_TIMEOUT, 0,
-		"this node has joined, but has no %s after %d s: see its log, and pgregent nodes "
-		"for "
-		"a node that is down. The agent keeps trying",
+		"this node has joined, but has no %s after %d s: see its log, and pgregent nodes for a node that is down. The agent keeps trying",
 		votes ? "vote" : "etcd member", MEMBER_MS / 1000);
 }
 
@@ -194,11 +186,9 @@ enum err_code command_join(struct setup *s, struct err *err)
 	if (service_start(s, &runs, err) != ERR_OK || (runs && await_membership(s, err) != ERR_OK))
 		return err->code;
 	if (json_object_size(json_object_get(s->registry, "nodes")) < 3)
-		printf("There is no automatic failover yet: join a third machine, with or without "
-		       "--witness.\n");
+		printf("There is no automatic failover yet: join a third machine, with or without --witness.\n");
 	if (!s->o.witness)
-		printf("pgregentctl status shows when this node has cloned the leader and "
-		       "streams.\n");
+		printf("pgregentctl status shows when this node has cloned the leader and streams.\n");
 	print_connection(s, s->registry);
 	return runs ? ERR_OK : service_foreground(s, err);
 }

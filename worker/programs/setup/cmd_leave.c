@@ -34,8 +34,7 @@ static enum err_code check_not_needed(
 		(c = node_read_cluster(&s->node, base)) == NULL;) {
 		if (!wait_more(&w))
 			return err_set(err, ERR_TIMEOUT, 0,
-				"the DCS does not say whether %s is the leader, and nothing was "
-				"changed: repeat this command",
+				"the DCS does not say whether %s is the leader, and nothing was changed: repeat this command",
 				name);
 		alive_say(ALIVE_S);
 	}
@@ -44,13 +43,11 @@ static enum err_code check_not_needed(
 	cluster_free(c);
 	if (need == NEED_LEADS)
 		return err_set(err, ERR_STATE, 0,
-			"%s is the leader: run pgregentctl switchover first, or wait for the "
-			"failover",
+			"%s is the leader: run pgregentctl switchover first, or wait for the failover",
 			name);
 	if (need == NEED_HAS_COMMITS && !has_leader)
 		return err_set(err, ERR_STATE, 0,
-			"the cluster has no leader, and %s may be the only node that has the last "
-			"commits: wait for the failover, or run pgregentctl failover first",
+			"the cluster has no leader, and %s may be the only node that has the last commits: wait for the failover, or run pgregentctl failover first",
 			name);
 	return ERR_OK;
 }
@@ -130,10 +127,8 @@ static enum err_code refuse_for_site(const json_t *registry, const char *name, s
 {
 	const char *site = json_path_or_empty(registry, "site.scope");
 	return err_set(err, ERR_STATE, 0,
-		"the site %s has not confirmed that it knows another node than %s that runs here, "
-		"so the sites might not find each other again, and both could get a primary: "
-		"repeat this command when that site responds. If it is lost for good, first run "
-		"pgregent leave --site %s",
+		"the site %s has not confirmed that it knows another node than %s that runs here, so the sites might not find each other again, and both could get a primary: repeat this command when that site responds. "
+		"If it is lost for good, first run pgregent leave --site %s",
 		site, name, site);
 }
 
@@ -183,9 +178,7 @@ static enum err_code check_leave(
 	const char *down = needs_first(s, e->doc, name);
 	if (down != NULL)
 		return err_set(err, ERR_STATE, 0,
-			"%s does not respond, and the DCS would lose its majority without %s: "
-			"start %s, "
-			"or remove it first",
+			"%s does not respond, and the DCS would lose its majority without %s: start %s, or remove it first",
 			down, name, down);
 	return ERR_OK;
 }
@@ -311,8 +304,7 @@ static enum err_code end_all_sessions(
 		if (json_path_int(node, "postgres") != 0 &&
 			end_sessions_unless_stopped(s, e, name, leaving, err) != ERR_OK)
 			rc = err_wrap(err,
-				"the access of %s to PostgreSQL on %s may not have ended: see that "
-				"server's log, and repeat this command",
+				"the access of %s to PostgreSQL on %s may not have ended: see that server's log, and repeat this command",
 				leaving, name);
 	}
 	return rc;
@@ -347,8 +339,7 @@ static void delete_member_key(struct setup *s, const char *base, const char *nam
 			return;
 		alive_say(ALIVE_S);
 	} while (wait_more(&w));
-	printf("Could not delete the member key of %s: it stays in pgregentctl list until it "
-	       "expires.\n",
+	printf("Could not delete the member key of %s: it stays in pgregentctl list until it expires.\n",
 		name);
 }
 
@@ -379,9 +370,7 @@ static enum err_code await_release(
 		}
 		if (!wait_more(&w))
 			return err_set(err, ERR_TIMEOUT, 0,
-				"%s is removed, but keeps its access after %d s: %s. Keep it "
-				"running, "
-				"see pgregentctl why, and repeat this command",
+				"%s is removed, but keeps its access after %d s: %s. Keep it running, see pgregentctl why, and repeat this command",
 				name, WAIT_MS / 1000, reasons[need]);
 		if (registry_change(&s->node, s->registry, DCS_PATIENCE_MS, NULL, NULL, e, err) !=
 			ERR_OK)
@@ -401,14 +390,11 @@ static enum err_code await_rotation(
 		const char *down = node_that_stays_down(s, e->doc, silent_since);
 		if (down != NULL)
 			return err_set(err, ERR_STATE, 0,
-				"%s is removed, but keeps its access while %s is down: start %s "
-				"and "
-				"repeat this command, or run pgregent leave %s too",
+				"%s is removed, but keeps its access while %s is down: start %s and repeat this command, or run pgregent leave %s too",
 				name, down, down, down);
 		if (!wait_more(&w))
 			return err_set(err, ERR_TIMEOUT, 0,
-				"the access of %s has not ended after %d s, because %s has not "
-				"finished: see that node's log, and repeat this command",
+				"the access of %s has not ended after %d s, because %s has not finished: see that node's log, and repeat this command",
 				name, WAIT_MS / 1000, behind != NULL ? behind : "the etcd leader");
 		if (registry_change(&s->node, s->registry, DCS_PATIENCE_MS, NULL, NULL, e, err) !=
 			ERR_OK)
@@ -423,10 +409,8 @@ static enum err_code await_rotation(
 	       "connect.\n",
 		name);
 	if (json_path_int(json_object_get(json_object_get(e->doc, "left"), name), "postgres") != 0)
-		printf("That machine keeps its data directory, WAL and tablespaces, and the copies "
-		       "beside "
-		       "them: *.restore, *.pg_upgrade and *.failed. If its agent was running, "
-		       "pgregent leave there lists them.\n");
+		printf("That machine keeps its data directory, WAL and tablespaces, and the copies beside them: *.restore, *.pg_upgrade and *.failed. "
+		       "If its agent was running, pgregent leave there lists them.\n");
 	return ERR_OK;
 }
 
@@ -438,9 +422,7 @@ static enum err_code leave_here(struct setup *s, const char *name, struct err *e
 	while (node_store_pid(s) != 0) {
 		if (!wait_more(&w))
 			return err_set(err, ERR_TIMEOUT, 0,
-				"the other nodes have not removed this node's etcd member after %d "
-				"s, because the cluster still needs it or a node is down: "
-				"keep the agent running, and see pgregentctl why",
+				"the other nodes have not removed this node's etcd member after %d s, because the cluster still needs it or a node is down: keep the agent running, and see pgregentctl why",
 				WAIT_MS / 1000);
 	}
 	enum err_code rc = private_write(s->state_dir, LEFT_FILE, "", NULL, err);
@@ -457,11 +439,9 @@ static enum err_code leave_here(struct setup *s, const char *name, struct err *e
 	data_places_print(s, stdout);
 	const char *repository = json_path_or_empty(s->tree, "backup.repository");
 	if (repository[0] == '/')
-		printf("Unmount the backup repository %s, and do not delete it: the cluster still "
-		       "uses it.\n",
+		printf("Unmount the backup repository %s, and do not delete it: the cluster still uses it.\n",
 			repository);
-	printf("The other nodes now end its access. To wait for that, run on one of them: pgregent "
-	       "leave %s\n",
+	printf("The other nodes now end its access. To wait for that, run on one of them: pgregent leave %s\n",
 		name);
 	return rc;
 }
@@ -490,10 +470,8 @@ static enum err_code leave_site(struct setup *s, struct entry *e, struct err *er
 			name, linked != NULL ? ", but to " : "", linked != NULL ? linked : "");
 	bool asks = str_eq(linked, name) && !s->o.force;
 	if (asks)
-		printf("End the replication between %s and %s? No data is deleted, but a new link "
-		       "needs a "
-		       "new base backup. Afterwards NOTHING PREVENTS A PRIMARY AT BOTH SITES, also "
-		       "if one of them was lost and returns.",
+		printf("End the replication between %s and %s? No data is deleted, but a new link needs a new base backup. "
+		       "Afterwards NOTHING PREVENTS A PRIMARY AT BOTH SITES, also if one of them was lost and returns.",
 			s->node.scope, name);
 	if ((asks && confirm(err) != ERR_OK) ||
 		registry_change(&s->node, s->registry, DCS_PATIENCE_MS, remove_site, (void *)name,
@@ -508,8 +486,7 @@ static enum err_code leave_site(struct setup *s, struct entry *e, struct err *er
 	if (!all_reloaded)
 		return err_set(err, waited.code, 0,
 			"%s is removed, and its sessions are ended, but %s", name, waited.text);
-	printf("The access of the site %s has ended, and the leader drops its slot. If that site "
-	       "stays in use, run there: pgregent leave --site %s\n",
+	printf("The access of the site %s has ended, and the leader drops its slot. If that site stays in use, run there: pgregent leave --site %s\n",
 		name, s->node.scope);
 	if (json_object_get(config, "standby_cluster") != NULL)
 		printf("This is still a standby cluster; pgregentctl promote-cluster ends that.\n");

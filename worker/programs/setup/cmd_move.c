@@ -74,9 +74,7 @@ static enum err_code check_others_stopped(struct setup *s, const json_t *moved, 
 	for (unsigned i = 0; i < count; i++) {
 		if (states[i] != STATE_SILENT)
 			return err_set(err, ERR_STATE, 0,
-				"the agent of %s still runs at %s: stop it first, or leave that "
-				"node "
-				"out of this command",
+				"the agent of %s still runs at %s: stop it first, or leave that node out of this command",
 				names[i], places[i]);
 	}
 	return ERR_OK;
@@ -120,13 +118,7 @@ static enum err_code check_site_contact(
 		example = name;
 	}
 	return err_set(err, ERR_STATE, 0,
-		"the site %s does not respond, and would know no address of this site, so the "
-		"sites "
-		"might not find each other again, and both could get a primary: repeat this "
-		"command "
-		"when that site responds, or add the address at which one of its nodes will "
-		"return, "
-		"as in %s=%s",
+		"the site %s does not respond, and would know no address of this site, so the sites might not find each other again, and both could get a primary: repeat this command when that site responds, or add the address at which one of its nodes will return, as in %s=%s",
 		json_path_or_empty(s->registry, "site.scope"), example,
 		json_path_or_empty(
 			registry_node(json_object_get(s->registry, "site"), example), "host"));
@@ -168,9 +160,8 @@ static enum err_code check_move(struct setup *s, const json_t *addresses, struct
 		return err_set(err, ERR_INVAL, 0, "%s is not an address of this machine", s->host);
 	if (node_store_pid(s) != 0)
 		return err_set(err, ERR_STATE, 0,
-			"the agent of this node runs: stop it, and repeat this command. If it is "
-			"the "
-			"leader and the other nodes reach it, run pgregentctl switchover first");
+			"the agent of this node runs: stop it, and repeat this command. "
+			"If it is the leader and the other nodes reach it, run pgregentctl switchover first");
 	if (port < 0)
 		return err_set(err, ERR_SYS, errno, "could not listen on %s",
 			address_text(s->host, s->node.set.self.port));
@@ -217,8 +208,7 @@ static void print_next_steps(const struct setup *s)
 	if (!s->o.witness && json_path_text(s->tree, "raft.certificate_unused") != NULL)
 		fprintf(stderr, "Warning: this node does not serve your certificate, because %s.\n",
 			json_path_text(s->tree, "raft.certificate_unused"));
-	printf("Connection strings, tokens and the files of pgregentctl generate that name the old "
-	       "address must be made again.\n");
+	printf("Connection strings, tokens and the files of pgregentctl generate that name the old address must be made again.\n");
 }
 
 enum err_code command_move(struct setup *s, struct err *err)

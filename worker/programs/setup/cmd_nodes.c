@@ -106,8 +106,7 @@ static void print_nodes(struct setup *s, const json_t *registry, const json_t *r
 			json_path_or_empty(registry, "site.scope"),
 			json_path_or_empty(section, "host"));
 	if (registry_rotating(registry))
-		printf("\nA node is leaving, and its access has not ended yet. That needs all "
-		       "nodes above to run.\n");
+		printf("\nA node is leaving, and its access has not ended yet. That needs all nodes above to run.\n");
 	print_connection(s, registry);
 }
 

@@ -109,8 +109,7 @@ static enum err_code take_word(
 	const char *section = fits ? strsep(&rest, ".") : "", *key;
 	if (!str_among(section, sections) || rest == NULL)
 		return err_set(err, ERR_INVAL, 0,
-			"each argument must be SECTION.KEY=VALUE, with the section backup, pooler "
-			"or vip");
+			"each argument must be SECTION.KEY=VALUE, with the section backup, pooler or vip");
 	if (str_eq(section, "backup"))
 		adopt_backup(s, settings);
 	json_t *parent = json_object_get(settings, section);
@@ -121,16 +120,14 @@ static enum err_code take_word(
 		parent = json_map_at(parent, key);
 	if (str_eq(word, "backup.repository="))
 		return err_set(err, ERR_INVAL, 0,
-			"backup.repository cannot be removed alone: --backup none turns the "
-			"backups off");
+			"backup.repository cannot be removed alone: --backup none turns the backups off");
 	if (equals[1] == '\0') {
 		json_object_del(parent, key);
 		return ERR_OK;
 	}
 	if (show_is_secret(key))
 		return err_set(err, ERR_INVAL, 0,
-			"%s is a secret, and other users can read a command line: give it in the "
-			"file of --backup",
+			"%s is a secret, and other users can read a command line: give it in the file of --backup",
 			key);
 	AUTO_FREE char *text = strdup(equals + 1);
 	if (text == NULL)
@@ -270,9 +267,9 @@ enum err_code settings_await_nodes(struct setup *s, struct entry *e, struct err 
 	if (behind.len == 0)
 		return ERR_OK;
 	return err_set(err, ERR_TIMEOUT, 0,
-		"the settings are stored, but not applied after %d s on: %s. A node that is down "
-		"applies them when it returns, and one with a release before 0.3.0 after its "
-		"upgrade. Otherwise pgregentctl status names what contradicts them",
+		"the settings are stored, but not applied after %d s on: %s. "
+		"A node that is down applies them when it returns, and one with a release before 0.3.0 after its upgrade. "
+		"Otherwise pgregentctl status names what contradicts them",
 		APPLIED_MS / 1000, buf_str(&behind));
 }
 
@@ -294,26 +291,21 @@ static json_t *next_steps(const json_t *before, const json_t *after)
 	if (json_path(before, "removed.backup") == NULL &&
 		json_path(after, "removed.backup") != NULL)
 		add_step(steps,
-			"Backups are off, and the repository stays as it is. PostgreSQL keeps all "
-			"WAL in pg_wal until it is restarted: pgregentctl restart --rolling");
+			"Backups are off, and the repository stays as it is. PostgreSQL keeps all WAL in pg_wal until it is restarted: pgregentctl restart --rolling");
 	if (section_changes(before, after, "notify"))
 		add_step(steps,
 			"Any node may have to send, so run on each: pgregentctl test-notify");
 	if (changes_place(before, after))
 		add_step(steps,
-			"Unless the new place has the cluster's backups, archiving stops now and "
-			"WAL stays in pg_wal. To begin an empty repository there, run: pgregentctl "
-			"backup new-repository");
+			"Unless the new place has the cluster's backups, archiving stops now and WAL stays in pg_wal. "
+			"To begin an empty repository there, run: pgregentctl backup new-repository");
 	if (is_direct && json_path(before, "pooler") == NULL && json_path(after, "pooler") != NULL)
 		add_step(steps,
-			"The virtual IP still moves at each switchover. When all applications use "
-			"the "
-			"pooler's port, run: pgregent set vip.follows=pooler");
+			"The virtual IP still moves at each switchover. When all applications use the pooler's port, run: pgregent set vip.follows=pooler");
 	if (json_path(before, "replaced.backup") == NULL &&
 		json_path(after, "replaced.backup") != NULL)
 		add_step(steps,
-			"The section backup of the nodes' files no longer applies, and can be "
-			"removed.");
+			"The section backup of the nodes' files no longer applies, and can be removed.");
 	return steps;
 }
 
@@ -332,8 +324,8 @@ static enum err_code trust_root(struct setup *s, json_t *coming, struct entry *e
 	if (settings_await_nodes(s, e, err) == ERR_OK)
 		return ERR_OK;
 	return coming != NULL
-		       ? err_wrap(err, "the certificate is not in use yet, because each node "
-				       "must trust its authority first; repeat this command")
+		       ? err_wrap(err,
+				 "the certificate is not in use yet, because each node must trust its authority first; repeat this command")
 		       : err->code;
 }
 
@@ -373,8 +365,7 @@ static enum err_code report_change(
 	if (s->o.json)
 		print_result_json(json_object_get(e->doc, "settings"), changed, steps);
 	else if (rc == ERR_OK && changed)
-		printf("Changed. All nodes have reloaded these settings; pgregentctl status shows "
-		       "their effect.\n");
+		printf("Changed. All nodes have reloaded these settings; pgregentctl status shows their effect.\n");
 	else if (rc == ERR_OK)
 		printf("Not changed. All nodes have reloaded these settings before.\n");
 	return rc;
@@ -386,8 +377,7 @@ enum err_code command_set(struct setup *s, struct err *err)
 	json_auto_t *warnings = json_array();
 	if (s->o.memory_mb != 0 && changes_anything(&s->o))
 		return err_set(err, ERR_INVAL, 0,
-			"--memory changes only this node: set the others in a command of their "
-			"own");
+			"--memory changes only this node: set the others in a command of their own");
 	if (s->o.memory_mb != 0)
 		return command_set_memory(s, err);
 	if (s->o.force)

@@ -129,9 +129,7 @@ static enum err_code observe(const struct setup *s, struct resize *r, struct err
 			r->observed &= observe_size(conn, i, r);
 		if (!r->observed && !wait_more(&w))
 			rc = err_set(err, ERR_TIMEOUT, 0,
-				"%s has the sizes, but PostgreSQL has not read them after %d s: "
-				"run "
-				"pgregentctl reload, and repeat this command",
+				"%s has the sizes, but PostgreSQL has not read them after %d s: run pgregentctl reload, and repeat this command",
 				s->config, LOADED_MS / 1000);
 	}
 	PQfinish(conn);
@@ -166,11 +164,9 @@ static void print_text(const struct setup *s, const struct resize *r)
 	for (unsigned i = 0; i < SIZE_COUNT; i++)
 		print_row(r, i);
 	if (!r->observed)
-		printf("PostgreSQL has not confirmed these sizes. They apply from its next "
-		       "start.\n");
+		printf("PostgreSQL has not confirmed these sizes. They apply from its next start.\n");
 	else if (r->needs_restart)
-		printf("PostgreSQL must be restarted for shared_buffers: pgregentctl restart "
-		       "--rolling\n");
+		printf("PostgreSQL must be restarted for shared_buffers: pgregentctl restart --rolling\n");
 	else
 		printf("PostgreSQL needs no restart for these sizes.\n");
 }
@@ -213,8 +209,7 @@ enum err_code command_set_memory(struct setup *s, struct err *err)
 	if (r.memory_mb > machine_mb)
 		json_array_append_new(warnings,
 			json_sprintf(
-				"this node has only %lldMB of memory, so PostgreSQL may not start "
-				"with these sizes.",
+				"this node has only %lldMB of memory, so PostgreSQL may not start with these sizes.",
 				(long long)machine_mb));
 	take_directories(s);
 	r.wanted = sizing_for(s, r.memory_mb);

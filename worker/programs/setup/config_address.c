@@ -92,9 +92,7 @@ static enum err_code check_replaced(
 			AUTO(buf) unused = BUF_INIT(PRIVATE_FILE_MAX);
 			if (replace_in_value(json_path_or_empty(section, *key), old, "", &unused))
 				return err_set(err, ERR_INVAL, 0,
-					"could not replace %s.%s in %s, because it is not a UTF-8 "
-					"line "
-					"of its own: write %s there, and repeat this command",
+					"could not replace %s.%s in %s, because it is not a UTF-8 line of its own: write %s there, and repeat this command",
 					name, *key, s->config, s->host);
 		}
 	}

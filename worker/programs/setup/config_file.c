@@ -57,8 +57,7 @@ static void state_file(const struct setup *s, struct buf *out, const char *head,
 static void write_head(const struct setup *s, struct buf *out)
 {
 	buf_addf(out,
-		"# Written by pgregent %s. After a change, run pgregent --validate-config -i FILE "
-		"and\n"
+		"# Written by pgregent %s. After a change, run pgregent --validate-config -i FILE and\n"
 		"# reload the agent. pgregent.yml(5) describes every key.\n",
 		s->o.command);
 	line(out, "scope:", s->node.scope, "the cluster's name");
@@ -241,8 +240,7 @@ static void write_initdb(const struct setup *s, struct buf *out)
 	AUTO_FREE char *quoted = json_dumps(wal_dir, JSON_ENCODE_ANY);
 	/* The agent replaces initdb's pg_hba.conf, so its warning of "trust" would only mislead. */
 	buf_adds(out,
-		"  initdb: [data-checksums, encoding: UTF8, auth-local: peer, auth-host: reject, "
-		"lc-messages: C, locale: ");
+		"  initdb: [data-checksums, encoding: UTF8, auth-local: peer, auth-host: reject, lc-messages: C, locale: ");
 	config_add_text(out, s->locale);
 	if (s->wal_dir[0] != '\0' && quoted != NULL)
 		buf_addf(out, ", waldir: %s", quoted);
@@ -264,8 +262,8 @@ static void write_bootstrap(const struct setup *s, struct buf *out)
 		return;
 	if (s->standby_config != NULL) {
 		json_auto_t *tree = json_pack("{s:{s:O}}", "bootstrap", "dcs", s->standby_config);
-		buf_adds(out, "\n# Used once, for the new cluster; afterwards: pgregentctl "
-			      "edit-config.\n");
+		buf_adds(out,
+			"\n# Used once, for the new cluster; afterwards: pgregentctl edit-config.\n");
 		out->failed |= tree == NULL || !yaml_write(tree, out);
 		return;
 	}

@@ -96,8 +96,7 @@ enum err_code config_sizes_replace(
 		if (!json_equal(read, expected))
 			return err_set(err, ERR_INVAL, 0,
 				"could not set postgresql." SECTION
-				".%s to %s in %s, because it is "
-				"not a UTF-8 line of its own. Nothing was changed",
+				".%s to %s in %s, because it is not a UTF-8 line of its own. Nothing was changed",
 				name, json_string_value(value), s->config);
 	}
 	return ERR_OK;

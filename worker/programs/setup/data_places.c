@@ -136,8 +136,7 @@ unsigned data_places_print(const struct setup *s, FILE *to)
 			continue;
 		if (count++ == 0)
 			fprintf(to,
-				"The cluster's data stays in these directories, until you delete "
-				"them:\n");
+				"The cluster's data stays in these directories, until you delete them:\n");
 		buf_add_shown(&shown, path);
 		fprintf(to, "    %s (%s)\n", buf_str(&shown), json_string_value(what));
 	}

@@ -120,8 +120,8 @@ static enum err_code refuse(
 	const struct setup *s, const struct debian_cluster *c, const char *why, struct err *err)
 {
 	return err_set(err, ERR_CONFLICT, 0,
-		"port %d is in use by Debian's cluster %d/%s, which is left running because %s. "
-		"%s another --port, or stop it with: " NOT_AT_BOOT " && pg_ctlcluster %d %s stop",
+		"port %d is in use by Debian's cluster %d/%s, which is left running because %s. %s another --port, or stop it with: " NOT_AT_BOOT
+		" && pg_ctlcluster %d %s stop",
 		s->o.port, c->major, c->name, why,
 		s->first ? "Take it over with --adopt, choose" : "Choose", c->major, c->name,
 		c->major, c->name);
@@ -135,8 +135,8 @@ void debian_cluster_inspect(struct setup *s)
 		return;
 	if (!c.runs)
 		fprintf(stderr,
-			"Warning: Debian's cluster %d/%s will take port %d at the next boot. "
-			"Prevent that with: " NOT_AT_BOOT "\n",
+			"Warning: Debian's cluster %d/%s will take port %d at the next boot. Prevent that with: " NOT_AT_BOOT
+			"\n",
 			c.major, c.name, s->o.port, c.major, c.name);
 	else if (check_unused(s, &c, &use) == ERR_OK)
 		s->unused.cluster_major = c.major;

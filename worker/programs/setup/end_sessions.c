@@ -57,8 +57,7 @@ static enum err_code terminate(PGconn *conn, const char *const arguments[3], str
 			rc = err_set(err, ERR_STATE, 0, "%.*s", (int)strcspn(why, "\n"), why);
 		else if (!ended && !wait_more(&w))
 			rc = err_set(err, ERR_STATE, 0,
-				"the session with pid %s still runs %d s after "
-				"pg_terminate_backend",
+				"the session with pid %s still runs %d s after pg_terminate_backend",
 				PQgetvalue(rows, 0, 0), END_MS / 1000);
 		PQclear(rows);
 		if (ended || rc != ERR_OK)

@@ -67,22 +67,16 @@ enum err_code first_start_await(const struct setup *s, struct err *err)
 	for (struct wait w = wait_begin(PRIMARY_MS, POLL_MS); !has_primary(s);) {
 		if (service_pid(s) != agent || (agent == 0 && node_store_pid(s) == 0))
 			return err_set(err, ERR_STATE, 0,
-				"the agent has exited before PostgreSQL accepted writes: correct "
-				"what "
-				"journalctl -u 'pgregent*' shows, and repeat this command");
+				"the agent has exited before PostgreSQL accepted writes: correct what journalctl -u 'pgregent*' shows, and repeat this command");
 		if (!wait_more(&w))
 			return err_set(err, ERR_TIMEOUT, 0,
-				"PostgreSQL accepts no writes after %d min, and the agent keeps "
-				"trying: "
-				"see pgregentctl why, and repeat this command",
+				"PostgreSQL accepts no writes after %d min, and the agent keeps trying: see pgregentctl why, and repeat this command",
 				PRIMARY_MS / 60000);
 	}
 	for (struct wait w = wait_begin(CLIENTS_MS, POLL_MS); !serves_clients(s);) {
 		if (!wait_more(&w)) {
 			fprintf(stderr,
-				"Warning: PostgreSQL runs, but not all clients can write after %d "
-				"s: "
-				"see pgregentctl why\n",
+				"Warning: PostgreSQL runs, but not all clients can write after %d s: see pgregentctl why\n",
 				CLIENTS_MS / 1000);
 			break;
 		}

@@ -35,10 +35,7 @@ enum err_code machine_user(struct setup *s, struct err *err)
 	const struct passwd *p = root_has_started_us() ? getpwnam(name) : getpwuid(geteuid());
 	if (p == NULL || p->pw_uid == 0)
 		return err_set(err, ERR_NOTFOUND, 0,
-			"the agent needs a user other than root, and there is no such user %s: "
-			"install "
-			"PostgreSQL (Debian: postgresql-common; RPM: its -server package), or name "
-			"one with --user",
+			"the agent needs a user other than root, and there is no such user %s: install PostgreSQL (Debian: postgresql-common; RPM: its -server package), or name one with --user",
 			name);
 	if (!root_has_started_us() && s->o.user != NULL && !str_eq(name, p->pw_name))
 		return err_set(
@@ -147,13 +144,10 @@ static enum err_code only_address(struct setup *s, struct err *err)
 	freeifaddrs(all);
 	if (count == 0)
 		return err_set(err, ERR_NOTFOUND, 0,
-			"this machine has no network address: for a cluster on this machine alone, "
-			"give --address 127.0.0.1");
+			"this machine has no network address: for a cluster on this machine alone, give --address 127.0.0.1");
 	if (count > 1)
 		return err_set(err, ERR_INVAL, 0,
-			"this machine has several addresses: choose the one that the other nodes "
-			"reach "
-			"with --address: %s",
+			"this machine has several addresses: choose the one that the other nodes reach with --address: %s",
 			buf_str(&list));
 	return ERR_OK;
 }
@@ -188,8 +182,7 @@ enum err_code machine_identity(struct setup *s, const char *peer, struct err *er
 	const char *name = s->o.name != NULL ? s->o.name : host_name;
 	if (!registry_name_ok(name))
 		return err_set(err, ERR_INVAL, 0,
-			"the node's name \"%s\" is not allowed: give --name with up to 63 letters, "
-			"digits, \".\", \"_\" and \"-\"",
+			"the node's name \"%s\" is not allowed: give --name with up to 63 letters, digits, \".\", \"_\" and \"-\"",
 			name);
 	snprintf(s->name, sizeof(s->name), "%s", name);
 	enum err_code rc = s->o.address != NULL ? given_address(s, err)
@@ -225,8 +218,7 @@ static enum err_code port_refused(const struct setup *s, int port, struct err *e
 		return err->code;
 	if (port == s->o.port && !s->o.witness)
 		return err_set(err, ERR_CONFLICT, 0,
-			"port %d is in use: stop that server (Debian lists its own with "
-			"pg_lsclusters)%s, or choose another --port",
+			"port %d is in use: stop that server (Debian lists its own with pg_lsclusters)%s, or choose another --port",
 			port, s->first ? ", take it over with --adopt" : "");
 	return err_set(err, ERR_CONFLICT, 0, "port %d is in use: choose another %s", port,
 		port == s->o.rest_port ? "--rest-port" : "--raft-port");
@@ -273,8 +265,7 @@ enum err_code machine_etcd(struct setup *s, struct err *err)
 	enum err_code rc = etcd_find(e, err);
 	if (rc == ERR_NOTFOUND)
 		return err_set(err, rc, 0,
-			"the program etcd is not installed (Debian: apt-get install etcd-server; "
-			"Enterprise Linux 9: dnf --enablerepo=pgdg-rhel9-extras install etcd)");
+			"the program etcd is not installed (Debian: apt-get install etcd-server; Enterprise Linux 9: dnf --enablerepo=pgdg-rhel9-extras install etcd)");
 	if (rc == ERR_OK && etcd_version_is_unsafe(e->version))
 		return err_set(err, ERR_STATE, 0,
 			"etcd %s can lose data in a crash: install 3.5.6 or later as %s",
@@ -358,8 +349,7 @@ enum err_code machine_postgres(struct setup *s, int major, struct err *err)
 		return err->code;
 	if (s->o.bin_dir != NULL ? !has_postgres(s, major) : !search_postgres(s, major))
 		return err_set(err, ERR_NOTFOUND, 0,
-			"the cluster needs PostgreSQL %s, which is not %s: install it, or name its "
-			"programs with --bin-dir",
+			"the cluster needs PostgreSQL %s, which is not %s: install it, or name its programs with --bin-dir",
 			which, s->o.bin_dir != NULL ? "in --bin-dir" : "installed");
 	if (s->o.adopt)
 		return ERR_OK;

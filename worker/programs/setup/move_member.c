@@ -131,9 +131,7 @@ static enum err_code check_free(const json_t *registry, const json_t *members, s
 		if (json_path(node, "former") != NULL &&
 			member_at(members, json_path_or_empty(node, "raft")) != NULL)
 			return err_set(err, ERR_CONFLICT, 0,
-				"%s still belongs to the etcd member of a removed node: repeat its "
-				"pgregent "
-				"leave first",
+				"%s still belongs to the etcd member of a removed node: repeat its pgregent leave first",
 				json_path_or_empty(node, "host"));
 	}
 	return ERR_OK;
@@ -187,15 +185,13 @@ static enum err_code register_addresses(struct setup *s, const json_t *moved,
 		if (e->doc != NULL || clock_boot_ms() < tell_ms)
 			continue;
 		tell_ms = INT64_MAX;
-		printf("Waiting up to %d min for a majority of the nodes. If others have new "
-		       "addresses too, run this on each of them at the same time, with NAME=IP for "
-		       "all that move.\n",
+		printf("Waiting up to %d min for a majority of the nodes. "
+		       "If others have new addresses too, run this on each of them at the same time, with NAME=IP for all that move.\n",
 			MAJORITY_MS / 60000);
 		fflush(stdout);
 	}
 	return err_set(err, ERR_TIMEOUT, 0,
-		"no majority of the nodes has responded within %d min, and the configuration is "
-		"unchanged: check their addresses and ports, and repeat this command%s%s",
+		"no majority of the nodes has responded within %d min, and the configuration is unchanged: check their addresses and ports, and repeat this command%s%s",
 		MAJORITY_MS / 60000,
 		!etcd_runs(etcd) && etcd->reason[0] != '\0' ? ". This node's etcd has exited: "
 							    : "",

@@ -65,9 +65,7 @@ enum err_code node_files_check(const struct setup *s, struct err *err)
 	config_dir(s, dir);
 	if (has_etcd_data(s) || private_exists(s->state_dir, LEFT_FILE))
 		return err_set(err, ERR_CONFLICT, 0,
-			"%s holds the files of an earlier node: restore its configuration %s, or "
-			"remove "
-			"that directory",
+			"%s holds the files of an earlier node: restore its configuration %s, or remove that directory",
 			s->state_dir, s->config);
 	enum err_code rc = check_writable(s, dir, s->o.dir != NULL, err);
 	if (rc == ERR_OK)
@@ -208,16 +206,14 @@ static enum err_code read_configuration(struct setup *s, struct err *err)
 			strerror(errno),
 			errno == EACCES && !root_has_started_us()
 				? "run this as root"
-				: "run this on a node, with the --dir or --config of its "
-				  "init or join");
+				: "run this on a node, with the --dir or --config of its init or join");
 	enum err_code rc = local_load_for_caller(&c, s->config, err);
 	json_decref(s->tree);
 	s->tree = json_incref(c.tree);
 	local_done(&c);
 	if (rc == ERR_OK && !json_is_true(json_path(s->tree, "raft.managed")))
 		return err_set(err, ERR_CONFLICT, 0,
-			"%s exists, and was not written by pgregent init or join: it is left as it "
-			"is",
+			"%s exists, and was not written by pgregent init or join: it is left as it is",
 			s->config);
 	s->node.config = s->config;
 	return rc == ERR_OK ? node_read(&s->node, err) : rc;
@@ -237,8 +233,7 @@ enum err_code node_files_open(struct setup *s, struct err *err)
 			return err_wrap(
 				err, "this node has left its cluster, but still has secrets");
 		return err_set(err, ERR_STATE, 0,
-			"this node has left its cluster. To use the machine again, move away %s%s "
-			"and %s",
+			"this node has left its cluster. To use the machine again, move away %s%s and %s",
 			data_places_print(s, stderr) > 0 ? "the directories above, " : "",
 			s->config, set->base);
 	}
@@ -267,11 +262,8 @@ enum err_code node_check_no_copy(struct setup *s, const char *name, struct err *
 			coordinator_probe(&s->node, &place, 1, &state);
 		if (state != STATE_SILENT)
 			return err_set(err, ERR_STATE, 0,
-				"this machine is a copy of %s, which runs at %s, and nothing was "
-				"changed. "
-				"To make it a new node, move away %s, %s and the data directory, "
-				"and run "
-				"pgregent join",
+				"this machine is a copy of %s, which runs at %s, and nothing was changed. "
+				"To make it a new node, move away %s, %s and the data directory, and run pgregent join",
 				name, json_path_or_empty(known[i], "host"), s->config,
 				s->state_dir);
 	}
@@ -312,30 +304,21 @@ enum err_code node_files_match(const struct setup *s, struct err *err)
 	const struct options *o = &s->o;
 	if (shared_options_differ(s))
 		return err_set(err, ERR_CONFLICT, 0,
-			"--vip, --hostname, --pooler or --notify would have no effect: this "
-			"machine is the "
-			"node "
-			"%s of cluster %s already. Give them to pgregent set",
+			"--vip, --hostname, --pooler or --notify would have no effect: this machine is the node %s of cluster %s already. Give them to pgregent set",
 			s->name, s->node.scope);
 	if (o->standby_of != NULL && json_path(s->tree, "bootstrap.dcs.standby_cluster") == NULL)
 		return err_set(err, ERR_CONFLICT, 0,
-			"--standby-of would have no effect: this machine is the node %s of cluster "
-			"%s "
-			"already, and a second site begins on an empty machine",
+			"--standby-of would have no effect: this machine is the node %s of cluster %s already, and a second site begins on an empty machine",
 			s->name, s->node.scope);
 	if (o->locale != NULL && !str_eq(o->locale, json_path_str(s->registry, "locale")))
 		return err_set(err, ERR_CONFLICT, 0,
-			"--locale %s would have no effect: this machine is the node %s of cluster "
-			"%s "
-			"already. CREATE DATABASE with TEMPLATE template0 takes another locale",
+			"--locale %s would have no effect: this machine is the node %s of cluster %s already. "
+			"CREATE DATABASE with TEMPLATE template0 takes another locale",
 			o->locale, s->name, s->node.scope);
 	if (option_without_effect(s) != NULL)
 		return err_set(err, ERR_CONFLICT, 0,
-			"%s would have no effect: this machine is the node %s of cluster %s "
-			"already, "
-			"and %s is left as it is. Edit its section backup (bootstrap_from.to is "
-			"the target of a restore that has not succeeded), then start or "
-			"reload the agent",
+			"%s would have no effect: this machine is the node %s of cluster %s already, and %s is left as it is. "
+			"Edit its section backup (bootstrap_from.to is the target of a restore that has not succeeded), then start or reload the agent",
 			option_without_effect(s), s->name, s->node.scope, s->config);
 	if (s->first == (json_object_get(s->tree, "bootstrap") != NULL) &&
 		(o->cluster == NULL || str_eq(o->cluster, s->node.scope)) &&

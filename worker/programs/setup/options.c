@@ -206,8 +206,7 @@ static enum err_code set_value(
 			number = -1;
 		else if (!quantity_parse(value, "MB", &number) || number < 64 || number > INT32_MAX)
 			return err_set(err, ERR_INVAL, 0,
-				"--%s %s: allowed is 64MB or more, with the units MB, GB and TB, "
-				"or auto",
+				"--%s %s: allowed is 64MB or more, with the units MB, GB and TB, or auto",
 				k->name, value);
 		*(int64_t *)field = number;
 		break;
@@ -246,8 +245,7 @@ static enum err_code check_together(const struct options *o, struct err *err)
 			"--fast-failover %s: allowed are " FAST_FAILOVER_VALUES, o->fast_failover);
 	if (o->fast_failover != NULL && (o->standby_of != NULL || o->from_backup != NULL))
 		return err_set(err, ERR_INVAL, 0,
-			"--fast-failover is not possible with --standby-of or --from-backup, which "
-			"take the original's settings: use pgregentctl edit-config afterwards");
+			"--fast-failover is not possible with --standby-of or --from-backup, which take the original's settings: use pgregentctl edit-config afterwards");
 	if (o->dir != NULL && o->config != NULL)
 		return err_set(err, ERR_INVAL, 0, "--dir and --config exclude each other");
 	if (o->foreground && o->no_start)
@@ -266,8 +264,7 @@ static enum err_code check_together(const struct options *o, struct err *err)
 	if (o->standby_of != NULL &&
 		(o->adopt || o->from_backup != NULL || o->backup != NULL || o->authority != NULL))
 		return err_set(err, ERR_INVAL, 0,
-			"--standby-of is not possible with --adopt, --from-backup, --backup or "
-			"--authority");
+			"--standby-of is not possible with --adopt, --from-backup, --backup or --authority");
 	if (o->site != NULL && o->words[0] != NULL)
 		return err_set(
 			err, ERR_INVAL, 0, "--site and the name of a node exclude each other");

@@ -79,8 +79,7 @@ static enum err_code check_found(const struct setup *s, const char *stanza, stru
 	 */
 	if (later != NULL && s->o.from_stanza == NULL)
 		return err_set(err, ERR_CONFLICT, 0,
-			"the repository has the stanza %s, and the later stanza %s of a cluster "
-			"that was restored from it: choose one with --from-stanza",
+			"the repository has the stanza %s, and the later stanza %s of a cluster that was restored from it: choose one with --from-stanza",
 			stanza, later);
 	const char *name;
 	json_t *text;
@@ -97,8 +96,7 @@ static enum err_code check_found(const struct setup *s, const char *stanza, stru
 	}
 	if (superuser != NULL && !str_eq(superuser, s->user))
 		return err_set(err, ERR_CONFLICT, 0,
-			"the original's superuser is %s, and this node's would be %s: run this as "
-			"root with --user %s",
+			"the original's superuser is %s, and this node's would be %s: run this as root with --user %s",
 			superuser, s->user, superuser);
 	return ERR_OK;
 }
@@ -145,12 +143,10 @@ enum err_code original_find_postgres(struct setup *s, struct err *err)
 		return rc;
 	if (s->o.bin_dir != NULL && s->major != 0)
 		return err_set(err, rc, 0,
-			"the stanza %s is of PostgreSQL %d, and %s has %d: give the programs of "
-			"that version with --bin-dir",
+			"the stanza %s is of PostgreSQL %d, and %s has %d: give the programs of that version with --bin-dir",
 			stanza, major, s->bin_dir, s->major);
 	return err_set(err, rc, 0,
-		"the stanza %s is of PostgreSQL %d, which is not %s: install it, or name its "
-		"programs with --bin-dir",
+		"the stanza %s is of PostgreSQL %d, which is not %s: install it, or name its programs with --bin-dir",
 		stanza, major, s->o.bin_dir != NULL ? "in --bin-dir" : "installed");
 }
 
@@ -186,11 +182,8 @@ static void print_lost_link(const json_t *saved)
 	{
 		if (str_starts(name, SITE_SLOT_PREFIX) && str_is_slot_name(name) &&
 			json_equal(slot, of_site))
-			printf("WARNING: the original is linked to the site %s, and this cluster "
-			       "is not. If it "
-			       "replaces the original, NOTHING PREVENTS A PRIMARY AT BOTH SITES: "
-			       "stop that "
-			       "site, and create it again with init --standby-of.\n",
+			printf("WARNING: the original is linked to the site %s, and this cluster is not. "
+			       "If it replaces the original, NOTHING PREVENTS A PRIMARY AT BOTH SITES: stop that site, and create it again with init --standby-of.\n",
 				name + strlen(SITE_SLOT_PREFIX));
 	}
 }
@@ -203,8 +196,7 @@ static void print_held(const struct setup *s)
 	       "edit-config -s postgresql.hold_workers=null, and pgregentctl restart --rolling "
 	       "--all\n");
 	if (json_is_true(json_object_get(s->backup, "hold")))
-		printf("  - BACKUPS; to archive into the original's repository, run pgregent set "
-		       "backup.hold=false, and for another one pgregent set --backup DIRECTORY\n");
+		printf("  - BACKUPS; to archive into the original's repository, run pgregent set backup.hold=false, and for another one pgregent set --backup DIRECTORY\n");
 }
 
 void original_print(const struct setup *s)
@@ -232,11 +224,9 @@ void original_print(const struct setup *s)
 	if (saved != NULL)
 		print_omitted_settings(s, saved);
 	else
-		printf("  - changes of settings and pg_hba after that backup, and the original's "
-		       "configuration files; the agent logs the settings that it leaves out\n");
+		printf("  - changes of settings and pg_hba after that backup, and the original's configuration files; the agent logs the settings that it leaves out\n");
 	if (!same_authority && (s->o.authority == NULL || json_path(saved, "authority") != NULL))
-		printf("  - the original's certificate authority: give applications the new "
-		       "%s/postgres-ca.crt\n",
+		printf("  - the original's certificate authority: give applications the new %s/postgres-ca.crt\n",
 			s->state_dir);
 	printf("  - the other nodes, and rest-ca.crt\n");
 }

@@ -40,7 +40,6 @@ enum err_code layout_check_unit(const char *data_dir, int major, struct err *err
 	if (unit == NULL)
 		return ERR_OK;
 	return err_set(err, ERR_STATE, 0,
-		"%s.service starts this server at boot, which only the agent may do from now on: "
-		"run systemctl disable %s",
+		"%s.service starts this server at boot, which only the agent may do from now on: run systemctl disable %s",
 		unit, unit);
 }

@@ -46,10 +46,8 @@ static json_t *first_configuration(const struct setup *s, const json_t *theirs)
 			json_boolean(dynamic_bool(theirs, COMMIT_MODULE_SETTING, true)));
 	else if (dynamic_bool(theirs, COMMIT_MODULE_SETTING, false))
 		printf("Warning: the first site has " COMMIT_MODULE_SETTING
-		       " on, and this site does not, because PostgreSQL %d of this machine lacks "
-		       "the "
-		       "module " COMMIT_MODULE ". Install it on each node (Debian: "
-		       "postgresql-%d-pgregent), and set " COMMIT_MODULE_SETTING
+		       " on, and this site does not, because PostgreSQL %d of this machine lacks the module " COMMIT_MODULE
+		       ". Install it on each node (Debian: postgresql-%d-pgregent), and set " COMMIT_MODULE_SETTING
 		       " with pgregentctl edit-config.\n",
 			s->major, s->major);
 	return config;
@@ -78,16 +76,14 @@ enum err_code second_site_await_login(struct setup *s, struct err *err)
 		PGconn *conn = node_login(s, json_path_str(section, "host"),
 			json_path_str(section, "port"), REWIND_ROLE, "read-write");
 		const char *why = PQerrorMessage(conn);
-		enum err_code rc = PQstatus(conn) == CONNECTION_OK
-					   ? ERR_OK
-					   : err_set(err, ERR_STATE, 0,
-						     "this node is set up, but could not log in to "
-						     "the primary of %s within %d s. Correct that, "
-						     "and repeat this command. That site keeps WAL "
-						     "for this one until you run there: pgregent "
-						     "leave --site %s. The cause: %.500s",
-						     json_path_or_empty(s->registry, "site.scope"),
-						     LOGIN_MS / 1000, s->node.scope, why);
+		enum err_code rc =
+			PQstatus(conn) == CONNECTION_OK
+				? ERR_OK
+				: err_set(err, ERR_STATE, 0,
+					  "this node is set up, but could not log in to the primary of %s within %d s. Correct that, and repeat this command. "
+					  "That site keeps WAL for this one until you run there: pgregent leave --site %s. The cause: %.500s",
+					  json_path_or_empty(s->registry, "site.scope"),
+					  LOGIN_MS / 1000, s->node.scope, why);
 		PQfinish(conn);
 		if (rc == ERR_OK || !wait_more(&w))
 			return rc;

@@ -27,15 +27,13 @@ static enum err_code check_addresses(
 			(!given_certificate_names(certificate, host, false) ||
 				(as_text && !given_certificate_names(certificate, host, true))))
 			return err_set(err, ERR_INVAL, 0,
-				"it lacks the subjectAltName IP:%s%s, by which the other nodes "
-				"verify %s",
+				"it lacks the subjectAltName IP:%s%s, by which the other nodes verify %s",
 				host, as_text ? ", or the same as a DNS name for this libpq" : "",
 				name);
 	}
 	if (vip != NULL && !given_certificate_names(certificate, vip, false))
 		fprintf(stderr,
-			"Warning: the certificate lacks the virtual IP %s, so applications must "
-			"connect by one of its host names.\n",
+			"Warning: the certificate lacks the virtual IP %s, so applications must connect by one of its host names.\n",
 			vip);
 	return ERR_OK;
 }

@@ -41,8 +41,7 @@ static enum err_code take_notify(const char *value, json_t *settings, struct err
 	if (notify_settings_read(settings, &read, err) == ERR_OK)
 		return ERR_OK;
 	return err_set(err, ERR_INVAL, 0,
-		"--notify: allowed are an https:// or http:// URL in ASCII and without blanks, the "
-		"absolute path of a program, and none");
+		"--notify: allowed are an https:// or http:// URL in ASCII and without blanks, the absolute path of a program, and none");
 }
 
 /* A virtual IP that applications already use for PostgreSQL's port keeps following the leader. */
@@ -132,9 +131,8 @@ static void warn_of_old_pgbouncer(const char *program)
 		sscanf(buf_str(&output), "PgBouncer %15[0-9.]", version) == 1 &&
 		strverscmp(version, "1.21") < 0)
 		fprintf(stderr,
-			"Warning: PgBouncer %s cannot serve prepared statements, which most "
-			"drivers "
-			"use by default. Install 1.21 or later, or turn them off in each driver.\n",
+			"Warning: PgBouncer %s cannot serve prepared statements, which most drivers use by default. "
+			"Install 1.21 or later, or turn them off in each driver.\n",
 			version);
 }
 
@@ -160,11 +158,8 @@ static enum err_code check_pooler(const struct setup *s, const json_t *settings,
 		}
 		if (in_use)
 			return err_set(err, ERR_CONFLICT, 0,
-				"the pooler's port %d is in use: if the package's own PgBouncer "
-				"runs, "
-				"stop it with systemctl disable --now pgbouncer. If you have just "
-				"removed this node's pooler, reload the agent and wait until it "
-				"has stopped",
+				"the pooler's port %d is in use: if the package's own PgBouncer runs, stop it with systemctl disable --now pgbouncer. "
+				"If you have just removed this node's pooler, reload the agent and wait until it has stopped",
 				port);
 	}
 	warn_of_old_pgbouncer(program);
@@ -195,8 +190,7 @@ static enum err_code check_notify(const struct setup *s, const char *command, st
 	if (error == 0)
 		return ERR_OK;
 	return err_set(err, ERR_INVAL, error,
-		"--notify needs the path of a program, without arguments, and the user %s cannot "
-		"execute %.*s",
+		"--notify needs the path of a program, without arguments, and the user %s cannot execute %.*s",
 		s->user, (int)strcspn(command, " "), command);
 }
 

@@ -52,14 +52,11 @@ enum err_code software_choose_locale(struct setup *s, struct err *err)
 		return ERR_OK;
 	if (state == LOCALE_MISSING)
 		return err_set(err, ERR_NOTFOUND, 0,
-			"--locale %s: this machine has no such locale. Choose one that locale -a "
-			"lists, or install it " LOCALE_ADVICE,
+			"--locale %s: this machine has no such locale. Choose one that locale -a lists, or install it " LOCALE_ADVICE,
 			name);
 	if (state == LOCALE_OTHER_ENCODING && !str_eq(name, "C") && !str_eq(name, "POSIX"))
 		return err_set(err, ERR_INVAL, 0,
-			"--locale %s: the databases have the encoding UTF8, so allowed are C and "
-			"the "
-			"locales for UTF-8, such as en_US.UTF-8",
+			"--locale %s: the databases have the encoding UTF8, so allowed are C and the locales for UTF-8, such as en_US.UTF-8",
 			name);
 	snprintf(s->locale, sizeof(s->locale), "%s", name);
 	return ERR_OK;
@@ -72,8 +69,7 @@ enum err_code software_check_locale(struct setup *s, const json_t *facts, struct
 		return ERR_OK;
 	if (locale_state(name) == LOCALE_MISSING)
 		return err_set(err, ERR_NOTFOUND, 0,
-			"the cluster has the locale %s, and this machine lacks it: install "
-			"it " LOCALE_ADVICE,
+			"the cluster has the locale %s, and this machine lacks it: install it " LOCALE_ADVICE,
 			name);
 	snprintf(s->locale, sizeof(s->locale), "%s", name);
 	return ERR_OK;
@@ -110,9 +106,7 @@ enum err_code software_check_libraries(
 		if (len > 0 && str_copy_n(name, sizeof(name), list, len) &&
 			strchr(name, '/') == NULL && !software_has_library(s, name))
 			return err_set(err, ERR_NOTFOUND, 0,
-				"the cluster has %s in shared_preload_libraries, and PostgreSQL %d "
-				"of "
-				"this machine lacks that library: install %s",
+				"the cluster has %s in shared_preload_libraries, and PostgreSQL %d of this machine lacks that library: install %s",
 				name, s->major,
 				str_eq(name, STATISTICS_LIBRARY) ? "PostgreSQL's contrib package"
 								 : "its package");

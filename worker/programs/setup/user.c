@@ -40,8 +40,7 @@ enum err_code node_user_find(struct setup *s, const char *state_dir, struct err 
 	if (root_has_started_us() && (st.st_uid == 0 || agent_user_owning(state_dir) != st.st_uid ||
 					     (editor != 0 && editor != st.st_uid)))
 		return err_set(err, ERR_DENIED, 0,
-			"raft.data_dir %s must belong to the agent's user, and %s to that user or "
-			"to root",
+			"raft.data_dir %s must belong to the agent's user, and %s to that user or to root",
 			state_dir, s->config);
 	/* libpq and libcurl take the name of a key with a colon for a library to load. */
 	if (root_has_started_us() && strchr(state_dir, ':') != NULL)

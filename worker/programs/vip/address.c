@@ -123,14 +123,12 @@ enum err_code address_find(
 			"vip.interface is %s, and this machine has no such interface", interface);
 	if (!exists)
 		return err_set(err, ERR_NOTFOUND, 0,
-			"no interface of this machine is in the subnet of %s, and vip.interface is "
-			"not set",
+			"no interface of this machine is in the subnet of %s, and vip.interface is not set",
 			text);
 	if (s.foreign)
 		return err_set(err, ERR_CONFLICT, 0,
-			VIP_IN_USE ": something other than pgregent has configured %s on "
-				   "%s",
-			text, a->link_name);
+			VIP_IN_USE ": something other than pgregent has configured %s on %s", text,
+			a->link_name);
 	return ERR_OK;
 }
 

@@ -57,8 +57,7 @@ static enum err_code check_capabilities(struct err *err)
 	if (syscall(SYS_capget, &head, have) == 0 && (have[0].effective & needed) == needed)
 		return ERR_OK;
 	return err_set(err, ERR_DENIED, 0,
-		"the agent was started without the capabilities CAP_NET_ADMIN and CAP_NET_RAW, or "
-		"before it had the section vip");
+		"the agent was started without the capabilities CAP_NET_ADMIN and CAP_NET_RAW, or before it had the section vip");
 }
 
 static void on_lapse(void *arg)

@@ -172,8 +172,7 @@ bool neighbours_take_rival(int fd, const struct address *a, struct err *out_who)
 	if (is_own_mac(mac))
 		return false;
 	err_set(out_who, ERR_CONFLICT, 0,
-		"the machine with the MAC address %02x:%02x:%02x:%02x:%02x:%02x answers for %s on "
-		"%s",
+		"the machine with the MAC address %02x:%02x:%02x:%02x:%02x:%02x answers for %s on %s",
 		mac[0], mac[1], mac[2], mac[3], mac[4], mac[5], a->text, a->link_name);
 	return true;
 }

@@ -44,8 +44,7 @@ static void on_marked(struct host *h, const struct host_reply *r, void *arg)
 	(void)arg;
 	if (r->code == ANSWER_OK)
 		log_warning(
-			"skipped a WAL segment that archive_command refuses, because it is past "
-			"the end of an earlier timeline");
+			"skipped a WAL segment that archive_command refuses, because it is past the end of an earlier timeline");
 }
 
 void archive_queue_unblock(struct server *srv, const char *failed)

@@ -249,8 +249,7 @@ static const char *cancel_reason(const struct server *srv)
 		return "it was cancelled, because the section backup was removed";
 	return may_back_up(srv)
 		       ? "it was cancelled, because the agent is stopping"
-		       : "it was cancelled, because this member is no longer the primary, as "
-			 "after a switchover, a failover or a restart: take the backup again";
+		       : "it was cancelled, because this member is no longer the primary, as after a switchover, a failover or a restart: take the backup again";
 }
 
 static void on_run(struct host *h, const struct host_reply *r, void *arg)

@@ -149,8 +149,8 @@ static void on_move_noted(struct host *h, const struct host_reply *r, void *arg)
 	/* The error is left out, because it may show a secret that the agent no longer knows. */
 	if (step_outcome_of(doc) != STEP_OK ||
 		json_object_get(doc, BACKUP_FIELD_NOTE_ERROR) != NULL)
-		log_warning("could not note in the former backup repository that it has ended: "
-			    "pgregent init --from-backup will not warn of that");
+		log_warning(
+			"could not note in the former backup repository that it has ended: pgregent init --from-backup will not warn of that");
 	for (unsigned i = 0; i < ARRAY_LEN(suffixes); i++) {
 		if (str_format(path, sizeof(path), "%s/" FORMER_CONF "%s",
 			    srv->g->welcome.runtime_dir, suffixes[i]))

@@ -141,8 +141,8 @@ static void note_verdict(struct verification *v, const json_t *result, bool auto
 	 * retry delay applies. The schedule counts from the last success in the repository, so the
 	 * next verification would otherwise start at once. */
 	AUTO(buf) text = BUF_INIT(LIMIT_JOB_OUTPUT);
-	buf_adds(&text, "the restore succeeded, but its result could not be written to the "
-			"repository: ");
+	buf_adds(&text,
+		"the restore succeeded, but its result could not be written to the repository: ");
 	secrets_mask(v->srv->g->tree, unrecorded, &text);
 	utf8_copy(v->last.error, sizeof(v->last.error), buf_str(&text));
 	v->last.verdict = RUN_IMPOSSIBLE;

@@ -188,8 +188,7 @@ void collations_put(struct server *srv, json_t *status)
 			json_pack("{s:s,s:O}", "member", srv->pg.name, "in_use", results));
 	if (cs->difference[0] != '\0')
 		turn_note(srv->g, LOG_WARNING,
-			"this leader sorts text differently from the last one, so indexes on text "
-			"need a REINDEX: %s",
+			"this leader sorts text differently from the last one, so indexes on text need a REINDEX: %s",
 			cs->difference);
 }
 

@@ -105,8 +105,7 @@ static const char *finding_of(const struct repair *r)
 	case SUPPLY_LOCAL: return "PostgreSQL first replays the WAL that it already has";
 	case SUPPLY_ARCHIVE: return "the next WAL is only in the archive";
 	case SUPPLY_UPSTREAM:
-		return "the upstream accepts a replication connection and has the WAL; "
-		       "PostgreSQL's log has the error of the WAL receiver";
+		return "the upstream accepts a replication connection and has the WAL; PostgreSQL's log has the error of the WAL receiver";
 	default: return r->co.result_text;
 	}
 }

@@ -146,8 +146,7 @@ static void on_greeting(
 	(void)text;
 	if (f == PGC_TIMEOUT && server_is_to_blame(sc, true))
 		end_session(sc, CHECK_FAULT,
-			"a new connection gets no response at all, although open sessions work; "
-			"PostgreSQL's log may say why");
+			"a new connection gets no response at all, although open sessions work; PostgreSQL's log may say why");
 	else
 		end_session(sc, CHECK_FAILED, "the login has not finished within 8 s");
 }

@@ -42,8 +42,8 @@ static void on_wal_begin(
 		str_to_u64(PQgetvalue(res, 0, 0), &r->wal_begin)) {
 		stale_member(srv->g);
 	} else if (!r->warned && srv->pg.state == PG_STATE_RUNNING) {
-		log_warning("could not list pg_wal to check the copies of logical slots, will "
-			    "retry: %s",
+		log_warning(
+			"could not list pg_wal to check the copies of logical slots, will retry: %s",
 			f == PGC_OK ? "it has no WAL segment" : text);
 		r->warned = true;
 	}

@@ -78,8 +78,8 @@ static void on_looked(struct pgc *c, enum pgc_failure f, PGresult *res, const ch
 			buf_addf(&names, "%s%s", names.len > 0 ? "," : "", name);
 			continue;
 		}
-		log_warning("the consumer of a logical slot has received WAL that the failover has "
-			    "lost slot=%s resumes_at=%s",
+		log_warning(
+			"the consumer of a logical slot has received WAL that the failover has lost slot=%s resumes_at=%s",
 			name, PQgetvalue(res, i, 1));
 		slot_records_resumed_ahead(srv, name);
 		slots_look_again(srv);

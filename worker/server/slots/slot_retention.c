@@ -71,15 +71,15 @@ static void warn(const struct slot_budget_in *in, const struct pg_slot *slot)
 			space_wal_room(in->space) / SPACE_MB);
 	else if (slot_remedy_of(in, slot) == SLOT_REMEDY_NONE)
 		snprintf(limit, sizeof(limit),
-			"slot_wal_budget does not limit a permanent logical slot before PostgreSQL "
-			"13");
+			"slot_wal_budget does not limit a permanent logical slot before PostgreSQL 13");
 	else
 		snprintf(limit, sizeof(limit),
 			"that is %" PRId64
 			"%% of slot_wal_budget, above which the slot is dropped or invalidated",
 			retained / (budget / 100));
-	log_warning("replication slot %s retains %" PRId64 " MB of WAL: %s. %s, or run SELECT "
-		    "pg_drop_replication_slot('%s') on the primary rule=X113",
+	log_warning(
+		"replication slot %s retains %" PRId64
+		" MB of WAL: %s. %s, or run SELECT pg_drop_replication_slot('%s') on the primary rule=X113",
 		slot->name, retained / SPACE_MB, limit,
 		slot->active ? "Find out why its consumer lags" : "Start its consumer", slot->name);
 }
@@ -187,8 +187,8 @@ static void start_drop(
 {
 	char why[200];
 	snprintf(why, sizeof(why),
-		"it retains %" PRId64 " MB of WAL, more than slot_wal_budget. Its consumer will "
-		"fail, and needs %s rule=X114",
+		"it retains %" PRId64
+		" MB of WAL, more than slot_wal_budget. Its consumer will fail, and needs %s rule=X114",
 		slot_retained_bytes(in->sql, slot) / SPACE_MB,
 		slot->logical ? "a new snapshot" : "the archive or a new base backup");
 	if (!slots_drop_begins(r->srv, SLOT_DROP_OVER_BUDGET, slot->name, why))

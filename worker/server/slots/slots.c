@@ -216,9 +216,7 @@ static bool drop_diverged(struct server *srv, const struct pg_slot *s)
 	const char *args[] = { s->name };
 	if ((!slot_records_diverged(srv, s->name) && !reader_slots_diverged(srv, s->name)) ||
 		!slots_drop_begins(srv, SLOT_DROP_DIVERGED, s->name,
-			"its consumer would skip commits: it has received WAL that this primary "
-			"does "
-			"not have, or has created the lost slot again"))
+			"its consumer would skip commits: it has received WAL that this primary does not have, or has created the lost slot again"))
 		return false;
 	run(srv,
 		"SELECT CASE WHEN active THEN pg_catalog.pg_terminate_backend(active_pid)::text"
@@ -363,8 +361,8 @@ static void tell_collision(struct server *srv)
 	if (told[0][0] == '\0')
 		return;
 	str_slot_name(told[0], name);
-	log_warning("members %s and %s share the replication slot %s, so that only one of them can "
-		    "stream from %s: rename one of the members",
+	log_warning(
+		"members %s and %s share the replication slot %s, so that only one of them can stream from %s: rename one of the members",
 		told[0], told[1], name, srv->g->welcome.name);
 }
 

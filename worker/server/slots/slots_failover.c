@@ -64,16 +64,12 @@ static bool leader_has_it(struct slots_failover *f)
 		return false;
 	f->warned_ms = clock_boot_ms();
 	if (!f->co.ok)
-		log_warning("could not check whether leader %s has failover slot %s, so it is kept "
-			    "here "
-			    "and retains WAL: %s",
+		log_warning(
+			"could not check whether leader %s has failover slot %s, so it is kept here and retains WAL: %s",
 			f->leader.name, name, f->co.note);
 	else
 		log_warning(
-			"keeping failover slot %s: leader %s does not have it, so this is the last "
-			"copy, and it retains WAL. Switch over to %s to use it again, or run "
-			"SELECT "
-			"pg_drop_replication_slot('%s') here",
+			"keeping failover slot %s: leader %s does not have it, so this is the last copy, and it retains WAL. Switch over to %s to use it again, or run SELECT pg_drop_replication_slot('%s') here",
 			name, f->leader.name, f->srv->g->welcome.name, name);
 	return false;
 }

@@ -210,10 +210,8 @@ static void invalid_report(struct server *srv, const struct slots_plan *plan)
 		invalid_remember(srv, name, s->confirmed_flush_lsn);
 		str_from_lsn(s->confirmed_flush_lsn, lsn);
 		log_warning(
-			"logical replication slot %s was invalidated: its consumer cannot get the "
-			"changes after %s. The slot is kept so that the consumer fails. Run "
-			"SELECT pg_drop_replication_slot('%s') to have it recreated, and give the "
-			"consumer a new snapshot",
+			"logical replication slot %s was invalidated: its consumer cannot get the changes after %s. The slot is kept so that the consumer fails. "
+			"Run SELECT pg_drop_replication_slot('%s') to have it recreated, and give the consumer a new snapshot",
 			name, lsn, name);
 	}
 }
@@ -511,8 +509,7 @@ static void on_xmins(struct pgc *c, enum pgc_failure f, PGresult *res, const cha
 	}
 	if (held == 0) {
 		complain(srv->logical->leader_error, "Physical slot", srv->logical->own_slot,
-			"holds no catalog_xmin on the primary: not streaming, or "
-			"hot_standby_feedback is off (postgresql.auto.conf?)");
+			"holds no catalog_xmin on the primary: not streaming, or hot_standby_feedback is off (postgresql.auto.conf?)");
 		return;
 	}
 	srv->logical->leader_error[0] = '\0';
@@ -576,8 +573,8 @@ void slots_promoting(struct server *srv)
 	for (unsigned i = 0; i < srv->logical->queue_count; i++)
 		buf_addf(&names, "%s%s", i > 0 ? ", " : "", srv->logical->queue[i].name);
 	if (srv->logical->queue_count > 0)
-		log_warning("Logical replication slots that might be unsafe to use after promote: "
-			    "%s",
+		log_warning(
+			"Logical replication slots that might be unsafe to use after promote: %s",
 			names.failed ? "(many)" : buf_str(&names));
 	srv->logical->queue_count = srv->logical->copy_count = 0;
 	pgc_close(&srv->logical->advance);

@@ -51,9 +51,9 @@ static void check_own_value(struct server *srv, int64_t now_ms)
 		now_ms - k->fault_since_ms < srv->g->set.loop_wait_ms)
 		return;
 	k->fault_logged = true;
-	log_warning("synchronized_standby_slots names %s, %s: consumers of failover slots get no "
-		    "changes while this member leads. Correct the value, or turn on "
-		    "manage_synchronized_standby_slots",
+	log_warning(
+		"synchronized_standby_slots names %s, %s: consumers of failover slots get no changes while this member leads. "
+		"Correct the value, or turn on manage_synchronized_standby_slots",
 		name,
 		fault == STANDBY_SLOTS_OWN ? "this member's own slot"
 					   : "which is not a physical replication slot here");
@@ -109,8 +109,7 @@ void standby_slots_follow(struct server *srv)
 	bool unusable = srv->g->set.manage_standby_slots && !managed;
 	if (unusable && !k->unusable_logged)
 		log_warning(
-			"manage_synchronized_standby_slots has no effect: it needs PostgreSQL 17 "
-			"or later and postgresql.use_slots");
+			"manage_synchronized_standby_slots has no effect: it needs PostgreSQL 17 or later and postgresql.use_slots");
 	k->unusable_logged = unusable;
 	if (managed) {
 		manage(srv, clock_boot_ms());

@@ -448,9 +448,9 @@ static void write_log(struct progress *p, int64_t now_ms)
 	p->log_at_ms = now_ms + NEXT_LOG_MS;
 	meter_text(&p->meter, now_ms, &text);
 	if (p->work.kind == WORK_BASEBACKUP && p->meter.phase[0] != '\0')
-		log_info("pg_basebackup has copied nothing yet after %" PRId64
-			 " s: it is waiting for a spread checkpoint on the source (to avoid that, "
-			 "set postgresql.basebackup: [{checkpoint: fast}])",
+		log_info(
+			"pg_basebackup has copied nothing yet after %" PRId64
+			" s: it is waiting for a spread checkpoint on the source (to avoid that, set postgresql.basebackup: [{checkpoint: fast}])",
 			(now_ms - p->meter.began_ms) / 1000);
 	else
 		log_info("progress of %s", buf_str(&text));

@@ -185,17 +185,15 @@ static enum err_code check(const struct raft_settings *s, struct err *err)
 {
 	if (s->self.text[0] == '\0' && s->partner_count == 0)
 		return err_set(err, ERR_INVAL, 0,
-			"raft: self_addr is needed, the HOST:PORT at which the partners reach this "
-			"node");
+			"raft: self_addr is needed, the HOST:PORT at which the partners reach this node");
 	if (s->managed && (s->self.text[0] == '\0' || s->self.port > 65535 - RAFT_JOIN_PORT))
 		return err_set(err, ERR_INVAL, 0,
 			"raft.managed needs the raft.self_addr that pgregent init or join wrote");
 	if (s->managed || raft_is_local(s) || strlen(s->password) >= RAFT_PASSWORD_MIN)
 		return ERR_OK;
 	return err_set(err, ERR_INVAL, 0,
-		"raft.password %s: other machines can reach the embedded etcd, and anyone with the "
-		"password can write to it. Use at least %d characters, the same on all nodes, for "
-		"example from openssl rand -hex 16",
+		"raft.password %s: other machines can reach the embedded etcd, and anyone with the password can write to it. "
+		"Use at least %d characters, the same on all nodes, for example from openssl rand -hex 16",
 		s->password[0] == '\0' ? "is missing" : "is too short", RAFT_PASSWORD_MIN);
 }
 
@@ -282,9 +280,8 @@ static enum err_code open_raft(struct dcs **out, const struct dcs_config *cfg, s
 		(!raft_file(&s, "client.key", key, sizeof(key)) ||
 			access(root_readable(key), R_OK) < 0))
 		return err_set(err, ERR_SYS, errno,
-			"%s: this file is needed to connect to the embedded etcd; it belongs to "
-			"the agent's user. For access from another machine see "
-			"docs/reference/embedded-etcd.md",
+			"%s: this file is needed to connect to the embedded etcd; it belongs to the agent's user. "
+			"For access from another machine see docs/reference/embedded-etcd.md",
 			key);
 	json_auto_t *section = raft_as_etcd3(&s);
 	if (section == NULL)

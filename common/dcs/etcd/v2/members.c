@@ -92,8 +92,7 @@ static void compare_clocks(const struct etcd2_look *k)
 		trouble_ends(&e->troubles, what, clock_boot_ms());
 	} else {
 		trouble_begins(&e->troubles, what, words,
-			"a key may expire that much too early, so the leader shortens its lease by "
-			"as much",
+			"a key may expire that much too early, so the leader shortens its lease by as much",
 			clock_boot_ms());
 	}
 	e->apart_ms = apart_ms;

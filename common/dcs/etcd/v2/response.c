@@ -10,8 +10,7 @@
 #include "common/ext/json.h"
 
 #define NO_API                                                                                     \
-	"API v2 is not available (off by default since etcd 3.4, removed in 3.6): rename the "     \
-	"section to etcd3; a running cluster's keys are not migrated: docs/by-hand/migrate.md"
+	"API v2 is not available (off by default since etcd 3.4, removed in 3.6): rename the section to etcd3; a running cluster's keys are not migrated: docs/by-hand/migrate.md"
 #define LOGIN "etcd requires a username and a password with access to this cluster's keys"
 
 static const struct {

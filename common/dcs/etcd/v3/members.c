@@ -214,8 +214,8 @@ static void on_topology(struct etcd3 *e, enum etcd_answer a, const json_t *body,
 	/* A refusal lasts, mostly: some versions tell administrators only. */
 	bool refused = a == ETCD_ANSWER_DENIED;
 	if (refused && !e->topology_refused)
-		log_info("this user may not list etcd's members, so the configured hosts are used: "
-			 "%s",
+		log_info(
+			"this user may not list etcd's members, so the configured hosts are used: %s",
 			text);
 	e->topology_refused = refused;
 	if (refused || a == ETCD_ANSWER_OK)

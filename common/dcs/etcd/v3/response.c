@@ -17,8 +17,7 @@ struct meaning {
 };
 
 #define GATEWAY                                                                                    \
-	"no JSON gateway responds there: it is disabled (enable-grpc-gateway, which is off by "    \
-	"default in a configuration file of etcd 3.4), or this is not a client port of etcd"
+	"no JSON gateway responds there: it is disabled (enable-grpc-gateway, which is off by default in a configuration file of etcd 3.4), or this is not a client port of etcd"
 
 /* What the server writes in "message" or "error". */
 static const struct {
@@ -35,22 +34,21 @@ static const struct {
 		{ ETCD_SAYS_FORBIDDEN, true,
 			"the user needs a role with readwrite on the keys of this cluster" } },
 	{ "requested lease not found", { ETCD_SAYS_LEASE_GONE, true, NULL } },
-	{ "database space exceeded", { ETCD_SAYS_REFUSED, true,
-					     "etcd's disk quota is exceeded: compact and "
-					     "defragment etcd, then run etcdctl alarm disarm" } },
+	{ "database space exceeded",
+		{ ETCD_SAYS_REFUSED, true,
+			"etcd's disk quota is exceeded: compact and defragment etcd, then run etcdctl alarm disarm" } },
 	{ "request is too large",
 		{ ETCD_SAYS_REFUSED, true, "etcd accepts at most max-request-bytes" } },
 	{ "message larger than max",
 		{ ETCD_SAYS_REFUSED, true, "etcd accepts at most max-request-bytes" } },
 	{ "too many requests", { ETCD_SAYS_ELSEWHERE, true,
 				       "etcd is overloaded, usually because of a slow disk" } },
-	{ "not supported for learner", { ETCD_SAYS_ELSEWHERE, true,
-					       "this etcd member is a learner and serves requests "
-					       "only after etcdctl member promote" } },
+	{ "not supported for learner",
+		{ ETCD_SAYS_ELSEWHERE, true,
+			"this etcd member is a learner and serves requests only after etcdctl member promote" } },
 	{ "corrupt cluster",
 		{ ETCD_SAYS_ELSEWHERE, false,
-			"the data of etcd's members differ (alarm CORRUPT): the wrong member must "
-			"be replaced" } },
+			"the data of etcd's members differ (alarm CORRUPT): the wrong member must be replaced" } },
 	{ "no leader", { ETCD_SAYS_ELSEWHERE, true, "this etcd member has no quorum" } },
 	{ "not a primary lessor", { ETCD_SAYS_ELSEWHERE, true, NULL } },
 	{ "raft proposal dropped", { ETCD_SAYS_ELSEWHERE, true, NULL } },
@@ -87,13 +85,12 @@ static const struct {
 	const char *words, *hint;
 } by_foreign_words[] = {
 	{ "CommonName of client",
-		"while etcd has authentication on, its gateway refuses client certificates with a "
-		"common name (CN): one without is needed" },
+		"while etcd has authentication on, its gateway refuses client certificates with a common name (CN): one without is needed" },
 	{ "Host header was unrecognized",
 		"etcd serves only the names in its host-whitelist: add the one that is used here" },
 	{ "to an HTTPS server", "the port uses TLS: protocol: https is needed" },
-	{ "HTTP/0.9", "the port does not serve HTTP: it is etcd's gRPC-only client port (use the "
-		      "one of listen-client-http-urls), or another service" },
+	{ "HTTP/0.9",
+		"the port does not serve HTTP: it is etcd's gRPC-only client port (use the one of listen-client-http-urls), or another service" },
 	{ "wrong version number", "the port does not use TLS: protocol: http is needed" },
 	{ "SSL_ERROR_SYSCALL", NO_TLS },
 	{ "packet length too long", "the port does not use TLS: protocol: http is needed" },
@@ -102,8 +99,8 @@ static const struct {
 	{ "unable to get local issuer", "cacert must name the authority that signed it" },
 	{ "no alternative certificate subject name",
 		"the server's certificate does not match the configured host name" },
-	{ "certificate has expired", "the certificate of the server must be renewed, or the clock "
-				     "of this node is wrong" },
+	{ "certificate has expired",
+		"the certificate of the server must be renewed, or the clock of this node is wrong" },
 	{ "certificate required", "etcd requires a client certificate: set cert and key" },
 	{ "bad certificate",
 		"etcd requires a client certificate that it trusts: check cert and key" },

@@ -156,8 +156,8 @@ static bool judge_wal(struct seq_places *s)
 		for (size_t i = 0; i < depth; i++)
 			memcpy(s->wal_dir + n + i * strlen(WAL_BELOW), WAL_BELOW,
 				sizeof(WAL_BELOW));
-		log_info("WAL directory %.*s contains unrelated files, which are kept: WAL goes to "
-			 "%s",
+		log_info(
+			"WAL directory %.*s contains unrelated files, which are kept: WAL goes to %s",
 			(int)n, s->wal_dir, s->wal_dir);
 		s->wal_given = false;
 		return true;
@@ -206,8 +206,8 @@ void seq_places_step(struct co *co)
 	if (co->ok)
 		take_answer(s);
 	if (!s->known)
-		log_info("could not list the source's tablespaces, so leftovers of an earlier base "
-			 "backup are not removed from them: %.200s",
+		log_info(
+			"could not list the source's tablespaces, so leftovers of an earlier base backup are not removed from them: %.200s",
 			co->note);
 	clear_leftovers(s);
 	CO_WAIT(co);
@@ -223,15 +223,11 @@ void seq_places_step(struct co *co)
 			co->note);
 	else if (!judge_wal(s))
 		CO_RETURN(co, false,
-			"WAL directory %s is not empty, and its files are not from an interrupted "
-			"base backup of this agent: check that the data directory's volume is "
-			"mounted, then empty the WAL directory or move its files away",
+			"WAL directory %s is not empty, and its files are not from an interrupted base backup of this agent: check that the data directory's volume is mounted, then empty the WAL directory or move its files away",
 			s->wal_dir);
 	else if (!judge_places(s))
 		CO_RETURN(co, false,
-			"tablespace location %s has a directory %s that is not from an interrupted "
-			"base backup of this agent: check that the data directory's volume is "
-			"mounted, then delete it or move it away",
+			"tablespace location %s has a directory %s that is not from an interrupted base backup of this agent: check that the data directory's volume is mounted, then delete it or move it away",
 			s->taken, s->places.data);
 	CO_END(co);
 }

@@ -32,8 +32,9 @@ void seq_hold_copy_step(struct co *co)
 	if (!co->ok || PQntuples(co->res) != 1)
 		CO_RETURN(co, false, "could not read shared_preload_libraries: %s", co->note);
 	if (!PQgetisnull(co->res, 0, 0)) {
-		log_warning("holding the background workers of this copy until "
-			    "postgresql." HOLD_WORKERS_KEY " is removed libraries=%s",
+		log_warning(
+			"holding the background workers of this copy until postgresql." HOLD_WORKERS_KEY
+			" is removed libraries=%s",
 			PQgetvalue(co->res, 0, 0));
 		s->hold_workers(s->arg);
 	}

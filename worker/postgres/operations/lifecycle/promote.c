@@ -79,8 +79,8 @@ static void seq_names_step(struct co *co)
 	ask_who_sets_names(co, p);
 	CO_WAIT(co);
 	if (co->ok && PQntuples(co->res) > 0) {
-		log_warning("synchronous_standby_names is set by ALTER SYSTEM or the command line: "
-			    "commits wait for '%s', not for '%s'",
+		log_warning(
+			"synchronous_standby_names is set by ALTER SYSTEM or the command line: commits wait for '%s', not for '%s'",
 			p->probe->facts.synchronous_standby_names, p->ssn);
 		CO_RETURN(co, true, "overridden by another setting");
 	}
@@ -94,8 +94,7 @@ static void seq_names_step(struct co *co)
 		CO_RETURN(co, false, "synchronous_standby_names = '%.200s' is not in effect yet",
 			p->ssn);
 	CO_RETURN(co, false,
-		"synchronous_standby_names = '%.100s' is not in effect, because PostgreSQL refuses "
-		"its configuration: %.200s line %s: %.100s",
+		"synchronous_standby_names = '%.100s' is not in effect, because PostgreSQL refuses its configuration: %.200s line %s: %.100s",
 		p->ssn, PQgetvalue(co->res, 0, 0), PQgetvalue(co->res, 0, 1),
 		PQgetvalue(co->res, 0, 2));
 	CO_END(co);
@@ -109,15 +108,13 @@ static void seq_checkpointer_step(struct co *co)
 	struct pgctx *p = s->p;
 	CO_BEGIN(co);
 	s->asked_ms = clock_boot_ms();
-	log_info("waiting for the checkpointer to read synchronous_standby_names before the "
-		 "promotion rule=X280");
+	log_info(
+		"waiting for the checkpointer to read synchronous_standby_names before the promotion rule=X280");
 	while (!pgctx_commits_would_wait(p)) {
 		if (co->cancelled || control_gone(p) ||
 			clock_boot_ms() >= s->asked_ms + CHECKPOINTER_MS)
 			CO_RETURN(co, false,
-				"the checkpointer has not read synchronous_standby_names, so "
-				"commits "
-				"would not wait for a standby");
+				"the checkpointer has not read synchronous_standby_names, so commits would not wait for a standby");
 		probe_ask(p->probe);
 		co_wait_pg(co, clock_boot_ms() + NAMES_LOOK_MS);
 		CO_WAIT(co);
@@ -205,8 +202,8 @@ void seq_promote_step(struct co *co)
 	if (!co->ok || co->cancelled)
 		goto not_promoted;
 	if (co->value > 0)
-		log_info("%lld timelines up to ID %lld were created by other members: the "
-			 "promotion uses the next ID rule=X80",
+		log_info(
+			"%lld timelines up to ID %lld were created by other members: the promotion uses the next ID rule=X80",
 			(long long)co->value, (long long)s->taken_tli);
 	co_pg_promote(co, s->lease_until(s->arg), clock_boot_ms() + PROMOTE_ORDER_MS);
 	CO_WAIT(co);
@@ -242,8 +239,8 @@ void seq_promote_step(struct co *co)
 		CO_WAIT(co);
 	}
 	if (s->file_in_doubt)
-		log_warning("PostgreSQL was promoted, although the request for the promote file "
-			    "failed: %s",
+		log_warning(
+			"PostgreSQL was promoted, although the request for the promote file failed: %s",
 			s->why);
 	pgctx_set_role(p, PG_ROLE_PROMOTED);
 	control_defer_promotion_callback(p);

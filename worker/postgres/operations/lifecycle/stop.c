@@ -178,8 +178,8 @@ void seq_stop_step(struct co *co)
 			if (control_gone(p))
 				break;
 			if (!s->ordered)
-				log_warning("could not request the shutdown of PostgreSQL: %s; "
-					    "trying again",
+				log_warning(
+					"could not request the shutdown of PostgreSQL: %s; trying again",
 					co->note);
 		}
 		co_files(co, FILES_PROBE, 0, 0, 0, NULL, 0, 1000);

@@ -124,8 +124,8 @@ static void check_archiver(const struct check *c, pid_t pid, const char *text)
 		strstr(text, ": archiver") == NULL)
 		return;
 	c->w->end_archiver = false;
-	log_warning("the archiver holds up the shutdown: the remaining WAL is archived after the "
-		    "start pid=%d",
+	log_warning(
+		"the archiver holds up the shutdown: the remaining WAL is archived after the start pid=%d",
 		(int)pid);
 	(void)process_signal_child(c->postmaster, pid, SIGTERM);
 }
@@ -194,8 +194,8 @@ static void check_child(pid_t pid, void *arg)
 	if (waited_ms < WALSENDER_GRACE_MS)
 		return;
 	seen->terminated = true;
-	log_warning("terminating a walsender that holds up the shutdown: %s pid=%d waited_ms=%lld "
-		    "process=\"%s\"",
+	log_warning(
+		"terminating a walsender that holds up the shutdown: %s pid=%d waited_ms=%lld process=\"%s\"",
 		files.has_database ? "its logical consumer has not confirmed all changes"
 				   : "its replica does not respond",
 		(int)pid, (long long)waited_ms, title);

@@ -198,8 +198,7 @@ static enum divergence against_switch_point(struct seq_divergence_check *s)
 	str_from_lsn(s->local.lsn, lsn);
 	str_from_lsn(s->fork, fork);
 	tell(s->p, TOLD_POSITIONS,
-		"rewind check: local timeline=%lld lsn=%s in_recovery=%d switchpoint=%s leader "
-		"timeline=%lld",
+		"rewind check: local timeline=%lld lsn=%s in_recovery=%d switchpoint=%s leader timeline=%lld",
 		(long long)s->local.timeline, lsn, s->local.in_recovery, fork,
 		(long long)s->leader_timeline);
 	if (listed && s->local.in_recovery)
@@ -422,8 +421,7 @@ void seq_divergence_check_step(struct co *co)
 	buf_done(&s->leader_history);
 	if (s->verdict == DIVERGENCE_TWIN)
 		CO_RETURN(co, true,
-			"timeline %lld has diverged: the leader has different WAL under the same "
-			"timeline ID",
+			"timeline %lld has diverged: the leader has different WAL under the same timeline ID",
 			(long long)s->local.timeline);
 	CO_RETURN(co, co->ok, "%s", co->note);
 	CO_END(co);

@@ -120,9 +120,8 @@ static void archiver_wait_step(struct co *co)
 			rename_status(co, s->refused, READY, WITHDRAWN);
 			CO_WAIT(co);
 			if (co->ok)
-				log_info("removed %08X.history from the archiver's queue so that "
-					 "WAL "
-					 "is not held up: archiving it failed",
+				log_info(
+					"removed %08X.history from the archiver's queue so that WAL is not held up: archiving it failed",
 					s->refused);
 			if (s->refused == s->timeline)
 				CO_RETURN(co, false, "PostgreSQL's archiver failed on it");
@@ -263,8 +262,8 @@ static void archive_checked_step(struct co *co)
 			if (!co->ok)
 				CO_RETURN(co, false, "%s", co->note);
 		}
-		log_info("the archive lacks timeline history file %08X.history: queuing it for "
-			 "PostgreSQL's archiver",
+		log_info(
+			"the archive lacks timeline history file %08X.history: queuing it for PostgreSQL's archiver",
 			s->timeline);
 		on_file(co, FILES_CREATE_EMPTY, s->timeline, READY);
 		CO_WAIT(co);
@@ -320,14 +319,14 @@ static void archive_one(struct seq_archive_history *s)
 
 static void warn_gap(const struct seq_archive_history *s)
 {
-	log_warning("could not archive timeline history file %08X.history: %s. %s a restore to the "
-		    "latest timeline stops early without an error. Copy the file from pg_wal of a "
-		    "member into the archive, or restore with recovery_target_timeline = %u%s",
+	log_warning(
+		"could not archive timeline history file %08X.history: %s. %s a restore to the latest timeline stops early without an error. "
+		"Copy the file from pg_wal of a member into the archive, or restore with recovery_target_timeline = %u%s",
 		s->at, s->co.note, s->blind ? "If the archive lacks it," : "Without it",
 		s->timeline,
-		s->blind ? ". With a working restore_command the agent checks and repairs the "
-			   "archive"
-			 : "");
+		s->blind
+			? ". With a working restore_command the agent checks and repairs the archive"
+			: "");
 }
 
 void seq_archive_history_step(struct co *co)

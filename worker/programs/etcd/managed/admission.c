@@ -66,8 +66,7 @@ static enum err_code check_newcomer(
 	const char *taken = namesake(registry, name);
 	if (taken != NULL)
 		return err_set(err, ERR_CONFLICT, 0,
-			"the name %s is in use by the node at %s: choose another with --name, or "
-			"remove that node first with pgregent leave %s",
+			"the name %s is in use by the node at %s: choose another with --name, or remove that node first with pgregent leave %s",
 			name, json_path_str(registry_node(registry, taken), "host"), taken);
 	/* The primary could take the other site's node of that name for a synchronous standby. */
 	if (registry_node(json_object_get(registry, "site"), name) != NULL)
@@ -79,8 +78,7 @@ static enum err_code check_newcomer(
 		taken = registry_find(registry, "nodes", "key", json_path_str(node, "key"));
 	if (taken != NULL)
 		return err_set(err, ERR_CONFLICT, 0,
-			"this machine is registered as %s already: remove that node first with "
-			"pgregent leave %s",
+			"this machine is registered as %s already: remove that node first with pgregent leave %s",
 			taken, taken);
 	if (json_object_size(json_object_get(registry, "nodes")) >= REGISTRY_NODES_MAX)
 		return err_set(err, ERR_LIMIT, 0, "the cluster has %d nodes, which is the limit",
@@ -103,9 +101,7 @@ static enum err_code check_request(
 		return err_set(err, ERR_PROTO, 0, "the request to join is malformed");
 	if (llabs(time_s - now_s) > SKEW_MAX_S)
 		return err_set(err, ERR_STATE, 0,
-			"the clock of this machine is %lld s %s the cluster's, and at most %d s "
-			"are "
-			"allowed: set both clocks, for example with NTP",
+			"the clock of this machine is %lld s %s the cluster's, and at most %d s are allowed: set both clocks, for example with NTP",
 			llabs(time_s - now_s), time_s > now_s ? "ahead of" : "behind", SKEW_MAX_S);
 	if (is_port(node, "postgres") && !str_eq(json_path_str(request, "user"), superuser))
 		return err_set(err, ERR_STATE, 0,
@@ -161,9 +157,7 @@ static enum err_code connect_back(
 	for (unsigned i = 0; i < count; i++) {
 		if (errors[i] != 0)
 			return err_set(err, ERR_SYS, 0,
-				"%s could not connect to this machine at %s port %d (%s): open "
-				"that "
-				"port, or choose another --address",
+				"%s could not connect to this machine at %s port %d (%s): open that port, or choose another --address",
 				n->set.self.host, host, ports[i], strerror(errors[i]));
 	}
 	return ERR_OK;
@@ -430,8 +424,7 @@ void admission_open(struct node *n)
 	int fd = wire_listen(n->set.self.host, port);
 	if (fd < 0 && errno == EADDRNOTAVAIL)
 		err_set(&err, ERR_SYS, 0,
-			"%s is not an address of this machine: stop the agent and run pgregent "
-			"move, or restore the address unless this machine is a copy",
+			"%s is not an address of this machine: stop the agent and run pgregent move, or restore the address unless this machine is a copy",
 			n->set.self.host);
 	else if (fd < 0)
 		err_set(&err, ERR_SYS, errno, "could not listen on the join port %d", port);

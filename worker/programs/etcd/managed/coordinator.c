@@ -201,8 +201,8 @@ static void begin_quorum_commit(struct node *n, struct entry *registry)
 				json_integer(QUORUM_MAXIMUM_LAG_BYTES));
 		if (entry_put(n, key, &config, NULL) != ERR_OK)
 			return;
-		log_info("set synchronous_mode to quorum, because the cluster has enough nodes for "
-			 "a failover");
+		log_info(
+			"set synchronous_mode to quorum, because the cluster has enough nodes for a failover");
 	}
 	json_object_set_new(registry->doc, "quorum_commit", json_true());
 	json_object_set_new(registry->doc, "quorum_follows", json_true());

@@ -57,8 +57,7 @@ static enum err_code order_chain(struct bundle *b, unsigned *out_length, struct 
 		if (next == b->count)
 			return err_set(err, ERR_INVAL, 0,
 				at == 0 ? "no certificate belongs to the private key"
-					: "the chain is incomplete: append each authority up to "
-					  "the root");
+					: "the chain is incomplete: append each authority up to the root");
 		gnutls_x509_crt_t found = b->crts[next];
 		b->crts[next] = b->crts[at];
 		b->crts[at] = found;
@@ -87,8 +86,7 @@ static enum err_code check_chain(const struct bundle *b, unsigned length, struct
 		int kind = gnutls_x509_crt_get_pk_algorithm(b->crts[i], &bits);
 		if (kind != GNUTLS_PK_ECDSA && (kind != GNUTLS_PK_RSA || bits < RSA_BITS_MIN))
 			return err_set(err, ERR_INVAL, 0,
-				"each certificate needs an ECDSA key, or an RSA key of %d bits or "
-				"more",
+				"each certificate needs an ECDSA key, or an RSA key of %d bits or more",
 				RSA_BITS_MIN);
 	}
 	if (!is_for_servers(b->crts[0]))
@@ -153,8 +151,7 @@ json_t *given_certificate_read(const char *pem, struct err *err)
 	else if (gnutls_x509_privkey_init(&b.key) < 0 ||
 		 gnutls_x509_privkey_import2(b.key, &data, GNUTLS_X509_FMT_PEM, NULL, 0) < 0)
 		err_set(err, ERR_INVAL, 0,
-			"the file also needs the private key, in PEM format and without a "
-			"passphrase");
+			"the file also needs the private key, in PEM format and without a passphrase");
 	else if (order_chain(&b, &length, err) == ERR_OK &&
 		 check_chain(&b, length, err) == ERR_OK &&
 		 (certificate = describe(&b, length)) == NULL)

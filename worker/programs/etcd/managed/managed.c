@@ -243,8 +243,8 @@ enum err_code managed_open(struct node *n, struct err *err)
 	m->listen_fd = -1;
 	m->round_first = true; /* The others may have been recovered while this node was down. */
 	if ((n->left = private_exists(n->set.base, LEFT_FILE))) {
-		log_error("this node has left the cluster, so its agent stops: see "
-			  "docs/reference/nodes.md");
+		log_error(
+			"this node has left the cluster, so its agent stops: see docs/reference/nodes.md");
 		return ERR_OK;
 	}
 	if ((m->registry = private_read_json(n->set.base, REGISTRY_FILE, err)) == NULL ||
@@ -317,8 +317,7 @@ static void enter_cluster(struct node *n, const char *base, const json_t *member
 	/* The etcd data is in the directory of the other address, and must not be replaced. */
 	if (registered != NULL && !str_eq(registered, n->set.self.text)) {
 		node_waits(n,
-			"raft.self_addr is %s, but the cluster knows this node at %s: "
-			"stop the agent, and run pgregent move",
+			"raft.self_addr is %s, but the cluster knows this node at %s: stop the agent, and run pgregent move",
 			n->set.self.text, registered);
 		return;
 	}
@@ -334,8 +333,8 @@ static void enter_cluster(struct node *n, const char *base, const json_t *member
 		forming_list_members(members, &list);
 		start_etcd(n, ETCD_JOINS, buf_str(&list));
 	} else {
-		node_waits(n, "this node has lost its etcd data: removing its etcd member, so that "
-			      "it rejoins as a new one");
+		node_waits(n,
+			"this node has lost its etcd data: removing its etcd member, so that it rejoins as a new one");
 		json_decref(ask_etcd(n, base, "/cluster/member/remove",
 			json_pack("{s:s}", "ID", json_path_str(own, "ID")), REGISTRY_CALL_MS, NULL,
 			0));
@@ -404,8 +403,8 @@ static bool read_registry(struct node *n, struct entry *e)
 		return false;
 	}
 	if (theirs > ours) {
-		managed_warn(n, "another node has recovered the embedded etcd: renaming this "
-				"node's etcd data, and rejoining");
+		managed_warn(n,
+			"another node has recovered the embedded etcd: renaming this node's etcd data, and rejoining");
 		m->round_first = true;
 		if (!discard_etcd_data(n))
 			return false;
@@ -420,8 +419,8 @@ static void give_up_damaged_data(struct node *n)
 	if (n->etcd.pid != 0 || !n->etcd.damaged || n->etcd.failures < DAMAGED_STARTS ||
 		files_recovery_wanted(&n->set) || !has_data(n))
 		return;
-	log_warning("this node's etcd cannot use its data, and the other nodes have a majority: "
-		    "renaming the data to data.removed, and rejoining: %s",
+	log_warning(
+		"this node's etcd cannot use its data, and the other nodes have a majority: renaming the data to data.removed, and rejoining: %s",
 		n->etcd.reason);
 	n->etcd.damaged = !discard_etcd_data(n);
 }

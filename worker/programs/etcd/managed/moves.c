@@ -31,9 +31,7 @@ enum err_code moves_enter(json_t *registry, const json_t *addresses, struct err 
 			holder = registry_find(registry, "nodes", "raft", text);
 		if (holder != NULL)
 			return err_set(err, ERR_CONFLICT, 0,
-				"%s cannot get %s, which is the address of %s: move that node "
-				"first, "
-				"in a command of its own",
+				"%s cannot get %s, which is the address of %s: move that node first, in a command of its own",
 				name, host, holder);
 		if ((own != NULL &&
 			    json_object_set_new(node, "former", json_string(at.text)) < 0) ||

@@ -112,15 +112,12 @@ enum err_code node_lock_ask(struct node *n, const struct entry *registry,
 				? judge(c, (struct intent){ command, name, NULL }, out_warnings,
 					  err)
 				: err_set(err, ERR_TIMEOUT, 0,
-					  "the DCS does not say which operations are running, and "
-					  "nothing was changed: repeat this command");
+					  "the DCS does not say which operations are running, and nothing was changed: repeat this command");
 		if (rc == ERR_OK && takes)
 			rc = operation_lock_put(&c->operation, &h, clock_wall_us() / 1000)
 				     ? write_lock(n, registry->base, &c->operation, err)
 				     : err_set(err, ERR_STATE, 0,
-					       "too many operations have started at once: try "
-					       "again "
-					       "in 30 s");
+					       "too many operations have started at once: try again in 30 s");
 		cluster_free(c);
 		if (rc == ERR_OK || rc == ERR_STATE || !wait_more(&w))
 			return rc;

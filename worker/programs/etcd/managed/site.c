@@ -102,9 +102,7 @@ enum err_code site_may_link(const json_t *registry, const char *scope, const cha
 	if (site != NULL && !(str_eq(json_path_str(site, "scope"), scope) &&
 				    registry_find(site, "nodes", "key", key) != NULL))
 		return err_set(err, ERR_CONFLICT, 0,
-			"the cluster %s has the second site %s already, and one is the limit: "
-			"remove "
-			"it first with pgregent leave --site %s",
+			"the cluster %s has the second site %s already, and one is the limit: remove it first with pgregent leave --site %s",
 			own, json_path_or_empty(site, "scope"), json_path_or_empty(site, "scope"));
 	return ERR_OK;
 }

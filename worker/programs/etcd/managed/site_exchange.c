@@ -55,8 +55,7 @@ enum err_code site_set_slot(struct node *n, const char *scope, bool wanted, cons
 		}
 	}
 	return err_set(err, ERR_TIMEOUT, 0,
-		"could not change the slot %s in the dynamic configuration of %s: see pgregentctl "
-		"status there, and repeat this command",
+		"could not change the slot %s in the dynamic configuration of %s: see pgregentctl status there, and repeat this command",
 		slot, n->scope);
 }
 
@@ -90,8 +89,8 @@ static void keep_slot(struct node *n, const struct entry *registry, struct entry
 		return;
 	if (json_object_set_new(json_map_at(config->doc, "slots"), slot, site_slot()) == 0 &&
 		entry_put(n, config_key(n, key), config, NULL) == ERR_OK)
-		log_warning("added the other site's slot to the setting slots again; "
-			    "pgregent leave --site removes it for good slot=%s",
+		log_warning(
+			"added the other site's slot to the setting slots again; pgregent leave --site removes it for good slot=%s",
 			slot);
 }
 
@@ -283,9 +282,7 @@ bool site_reaped(struct node *n, pid_t pid, int status)
 		return false;
 	if (status != 0 && !m->site.failed)
 		log_warning(
-			"no node of the site %s accepts this site's addresses and authorities at "
-			"its join port: after a join, leave or move, replication between the "
-			"sites can fail until one does",
+			"no node of the site %s accepts this site's addresses and authorities at its join port: after a join, leave or move, replication between the sites can fail until one does",
 			json_path_or_empty(m->registry, "site.scope"));
 	if (status == 0 && m->site.failed)
 		log_info("the other site accepts this site's addresses and authorities again");

@@ -93,8 +93,8 @@ enum err_code token_parse(const char *text, struct token *out, struct err *err)
 		checksum(bytes, len - CHECK_BYTES, check);
 	if (!fits || memcmp(check, bytes + len - CHECK_BYTES, CHECK_BYTES) != 0)
 		return err_set(err, ERR_INVAL, 0,
-			"the token is mistyped or incomplete: copy the whole word that begins "
-			"with " PREFIX " from the output of pgregent init or pgregent token");
+			"the token is mistyped or incomplete: copy the whole word that begins with " PREFIX
+			" from the output of pgregent init or pgregent token");
 	to_hex(bytes, PKI_HASH_BYTES, out->pin);
 	to_hex(bytes + PKI_HASH_BYTES, SECRET_BYTES, out->secret);
 	out->port = bytes[HEAD_BYTES - 2] << 8 | bytes[HEAD_BYTES - 1];
@@ -150,13 +150,10 @@ enum err_code token_check(
 	const json_t *entry = json_object_get(json_object_get(registry, "tokens"), id);
 	if (hash[0] == '\0' || !str_eq(json_path_str(entry, "hash"), hash))
 		return err_set(err, ERR_DENIED, 0,
-			"the token was revoked, or expired long ago: run pgregent token on a node "
-			"of "
-			"the cluster for a new one");
+			"the token was revoked, or expired long ago: run pgregent token on a node of the cluster for a new one");
 	if (now_s >= expiry_s(entry))
 		return err_set(err, ERR_DENIED, 0,
-			"the token expired %lld s ago: run pgregent token on a node of the cluster "
-			"for a new one",
+			"the token expired %lld s ago: run pgregent token on a node of the cluster for a new one",
 			(long long)(now_s - expiry_s(entry)));
 	return ERR_OK;
 }
