@@ -92,6 +92,40 @@ def test_an_upgrade_applies_parameters_and_rules(shop):
         ledger.check("all removed")
 
 
+def test_a_mistake_in_the_values_is_refused_or_undone(shop):
+    shop.install(replicas=2)
+    pods = shop.uids()
+    with Ledger(shop.uri(), patience=60) as ledger:
+        shop.helm("upgrade", postgresql={"parameters": {"work_mem": "77MB"}})
+        assert shop.sql("SHOW work_mem") == "77MB"
+        run("helm", "rollback", "shop", "1", "--namespace", shop.space.name)
+        assert shop.sql("SHOW work_mem") == "4MB"
+        config = shop.keys("config")["config"]
+        for name, value in (("shared_preload_libraries", "pg_stat_statments"), ("timezone", "Europe/Berln")):
+            said = shop.helm("upgrade", postgresql={"parameters": {name: value}}, refusal="the earlier ones are back")
+            assert value in said and json.loads(shop.keys("config")["config"]) == json.loads(config)
+            shop.await_healthy()
+        shop.helm("upgrade", postgresql={}, podNetwork="10.244.1.0/24", refusal="would lock the members out")
+        shop.helm("upgrade", postgresql={}, podNetwork="10.244.0.0/16")
+        shop.ctl("pause", "--wait")
+        shop.helm("upgrade", image="localhost/pgregent:2", refusal="maintenance mode")
+        shop.ctl("resume", "--wait")
+        ledger.check()
+        assert (ledger.errors, shop.uids()) == ([], pods)
+
+
+def test_a_mistake_for_the_pooler_stops_the_rollout(shop):
+    shop.install(replicas=2, application={"name": "web"}, pooler={"enabled": True})
+    first = shop.pods()["shop-0"]["metadata"]["uid"]
+    with Ledger(shop.space.secret("shop-app")["pooler-uri"], patience=60, lasting=False) as ledger:
+        shop.helm("upgrade", "--timeout=150s", pooler={"enabled": True, "parameters": {"pool_mode": "transation"}}, refusal="pooler_down")
+        assert first in shop.uids()
+        shop.upgrade()
+        shop.await_healthy()
+        ledger.check()
+        assert ledger.errors == []
+
+
 def test_a_renewed_certificate_of_your_own_is_served(shop, tmp_path):
     def issue(name):
         certificate, key = tmp_path / (name + ".crt"), tmp_path / (name + ".key")

@@ -22,7 +22,8 @@ storage:
 # With it the chart generates no Secret at all, as helm template and Argo CD require.
 existingSecret: ""
 
-# A role, a database of the same name, and the Secret CLUSTER-app with its password and URI. Removing the name deletes none of them.
+# A role, a database of the same name, and the Secret CLUSTER-app with its password and URI. Each upgrade gives the role that password.
+# Removing the name deletes nothing.
 application:
   name: ""
   # Your own Secret with the key password, instead of CLUSTER-app.
@@ -72,6 +73,7 @@ bootstrap:
 podNetwork: ""
 
 # The rules of pg_hba.conf for all other roles. Write hostssl to require TLS. A change applies without a restart, within two minutes.
+# With the pooler, admit each application both from its own address and from those of the members' pods.
 pgHba:
 - host all all all scram-sha-256
 

@@ -86,6 +86,8 @@ def test_bad_values_are_refused_by_name(work):
             "application.name=Web Shop": "/application/name.*Web Shop", "application.name=postgres": "application.name=postgres is reserved",
             "application.name=web,existingSecret=own": "set application.existingSecret", "application.existingSecret=own": "needs application.name",
             "postgresql.parameters.a b=1": "a b", "postgresql.parameters.ssl_cert_file=/a": "ssl_cert_file.*tls.existingSecret",
+            "pgHba={host all all all scram-sha256}": "scram-sha256.*one of the methods", "pgHba={host all all 10.0.0.5 md5}": "needs a mask",
+            "postgresql.parameters.shared_buffers=210mb": "shared_buffers.*210mb", "podNetwork=10.0.0.0/166": "/podNetwork.*166",
             "services.pooler.type=NodePort": "services.pooler.type=NodePort .*set podNetwork",
             "backup.s3.secret_key=hidden": "backup.s3.secret_key would be readable",
             "backup.options.repo1-cipher-pass=hidden": "backup.options.repo1-cipher-pass would be readable",
@@ -95,6 +97,13 @@ def test_bad_values_are_refused_by_name(work):
     for name in ("shop.eu", "1shop", "shop-sync", "s" * 53):
         status, text = helm(work, "template", name, CHART)
         assert status != 0 and f'release name "{name}"' in text, text
+
+
+def test_unusual_values_are_accepted(work):
+    rules = ["host all all 10.0.0.5 255.255.255.255 md5", "hostssl all all fd00::/8 cert clientname=DN", "host all all cafe md5",
+             'host "a b" +staff .example.org ldap ldapserver=a']
+    status, text = helm(work, "template", "shop", CHART, values={"pgHba": rules, "podNetwork": "fd00::/108", "postgresql": {"parameters": None}})
+    assert status == 0, text
 
 
 @pytest.mark.parametrize("values", [

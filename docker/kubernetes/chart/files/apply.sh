@@ -1,15 +1,25 @@
 #!/usr/bin/env bash
-# Applies the values that are not in the agents' file: PostgreSQL's parameters and the application. The chart's Job runs this after each
-# install and upgrade, and it can be repeated. usage: apply.sh CLUSTER endpoints|configmaps REPLICAS [APPLICATION]
+# Applies the values that are not in the agents' file: PostgreSQL's parameters and the application. The chart's Job runs this after an
+# install, upgrade or rollback, and it can be repeated. usage: apply.sh CLUSTER endpoints|configmaps REPLICAS APPLICATION POOLER
+# The last two are empty if the values have none.
 set -euo pipefail
-cluster=$1 dcs=$2 replicas=$3 application=${4:-}
+cluster=$1 dcs=$2 replicas=$3 application=$4 pooler=$5
 here=$(dirname "$0")
 account=/var/run/secrets/kubernetes.io/serviceaccount
 host=$KUBERNETES_SERVICE_HOST
 [[ $host != *:* ]] || host=[$host]
 config=api/v1/namespaces/$PATRONI_KUBERNETES_NAMESPACE/$dcs/$cluster-config
+names=$(<"$here/names")
 wait_seconds=1800
+# Helm gives up after five minutes, and prints this log. By then it must say what is wrong.
+explain_seconds=120
+# Each agent tries changed settings at once, and then publishes what PostgreSQL has refused.
+trial_seconds=10
 
+give_up() {
+	echo "$1" >&2
+	exit 1
+}
 api() { # path, then options of curl
 	echo "Authorization: Bearer $(<$account/token)" | curl --fail --silent --show-error --max-time 10 --noproxy '*' --cacert $account/ca.crt \
 		--header @- "${@:2}" "https://$host:$KUBERNETES_SERVICE_PORT/$1?pretty=true"
@@ -18,14 +28,15 @@ field() { # name, JSON with a field on each line: the last value of that name
 	sed -nE "s|^ *\"$1\": \"?([^\",]*)\"?,?\$|\1|p" <<<"$2" | tail -n 1
 }
 await() { # what is waited for, then a command
-	local end=$((SECONDS + wait_seconds))
+	local start=$SECONDS explained=
 	! "${@:2}" 2>/dev/null || return 0
 	echo "Waiting up to $wait_seconds s until $1"
 	until "${@:2}" 2>/dev/null; do
-		[ $SECONDS -lt $end ] || "${@:2}" || {
-			echo "Gave up waiting until $1. Run: kubectl exec $cluster-0 -- pgregentctl why" >&2
-			exit 1
-		}
+		if [ -z "$explained" ] && [ $((SECONDS - start)) -ge $explain_seconds ]; then
+			explained=1
+			pgregentctl status "$cluster" || true
+		fi
+		[ $((SECONDS - start)) -lt $wait_seconds ] || "${@:2}" || give_up "Gave up waiting until $1."
 		sleep 1
 	done
 }
@@ -46,33 +57,40 @@ is_rolled_out() {
 check_parameters() {
 	local findings name bad=0
 	findings=$(pgregent --validate-config /etc/pgregent 2>&1) || true
-	for name in $(<"$here/names") shared_buffers; do
-		grep -F "postgresql.parameters.$name " <<<"$findings" | sed -E 's/^bootstrap\.dcs\.//; s/ \([^)]*line [0-9]+\)//' && bad=1
+	for name in $names; do
+		grep -F "postgresql.parameters.$name " <<<"$findings" | sed -E 's/^bootstrap\.dcs\.//; s/ \(line [^)]*\)//' && bad=1
 	done
-	[ $bad = 0 ] || {
-		echo "No parameter was changed. Correct the values, and upgrade again." >&2
-		exit 1
-	}
+	[ $bad = 0 ] || give_up "The parameters were not applied. Correct the values, and upgrade again."
 }
 
-# An annotation lists the parameters that came from the values, so that one which has left them is reset, and one of edit-config is not.
-set_parameters() {
-	local names keys name removals=()
-	names=$(<"$here/names")
-	keys=$(api "$config")
-	for name in $(field pgregent/parameters "$keys"); do
+refusals() { pgregentctl status "$cluster" 2>&1 | grep -oE 'condition=(setting_rejected|would_not_start)' | sort -u || true; }
+
+# Only PostgreSQL can judge some values, such as a time zone or a library. One that it refuses must not wait in the DCS for the next restart.
+set_parameters() { # the names that were set before
+	local name removals=() before refused
+	for name in $1; do
 		[[ " $names " == *" $name "* ]] || removals+=(--pg "$name=null")
 	done
+	before=$(pgregentctl show-config "$cluster") refused=$(refusals)
 	pgregentctl edit-config "$cluster" --force --apply "$here/parameters.json" "${removals[@]}"
+	if [ "$(pgregentctl show-config "$cluster")" != "$before" ] && sleep $trial_seconds && [ -n "$(comm -13 <(echo "$refused") <(refusals))" ]; then
+		pgregentctl status "$cluster" || true
+		pgregentctl edit-config "$cluster" --force --quiet --replace - <<<"$before"
+		give_up "PostgreSQL refuses the new parameters, so the earlier ones are back. Correct the values, and upgrade again."
+	fi
 	api "$config" --request PATCH --header 'Content-Type: application/merge-patch+json' --output /dev/null \
 		--data "{\"metadata\": {\"annotations\": {\"pgregent/parameters\": \"$names\"}}}"
 }
 
-[ ! -e "$here/names" ] || check_parameters
-await "the cluster is initialized" is_initialized
+check_parameters
+[ -z "$names$application$pooler" ] || await "the cluster is initialized" is_initialized
+# This annotation lists the parameters that came from the values. One that has left them is reset, and one of edit-config is not.
+# A cluster that has never started has no keys.
+keys=$(api "$config" 2>&1) || [[ $keys == *"error: 404"* ]] || give_up "Could not read $config: $keys"
+applied=$(field pgregent/parameters "$keys")
 # This comes before the wait for the pods, because it may correct a parameter with which they cannot start.
-[ ! -e "$here/names" ] || set_parameters
-await "all $replicas pods are up to date and ready" is_rolled_out
+[ -z "$names$applied" ] || set_parameters "$applied"
+[ -z "$names$applied$application$pooler" ] || await "all $replicas pods are up to date and ready" is_rolled_out
 [ -z "$application" ] || pgregentctl create-app "$application" "$cluster" --password-file "$here/password"
 # A rollout also ends open transactions, and also restarts the only standby.
-[ ! -e "$here/names" ] || pgregentctl restart "$cluster" --rolling --pending --force --terminate-transactions --allow-fewer-standbys
+[ -z "$names$applied" ] || pgregentctl restart "$cluster" --rolling --pending --force --terminate-transactions --allow-fewer-standbys

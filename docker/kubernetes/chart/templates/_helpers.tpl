@@ -86,6 +86,13 @@ Secret. In the second case each pod signs its own certificate. */}}
 {{- end }}
 {{- end }}
 
+{{/* An IPv4 address as a number. */}}
+{{- define "pgregent.ipNumber" -}}
+{{- $number := 0 }}
+{{- range splitList "." . }}{{ $number = add (mul $number 256) (atoi .) }}{{ end }}
+{{- $number }}
+{{- end }}
+
 {{- define "pgregent.storage" -}}
 storage.size={{ .Values.storage.size }},storage.className={{ .Values.storage.className | default "" }}
 {{- end }}
@@ -96,12 +103,14 @@ overrides that. */}}
 {{ omit ((.Values.postgresql).parameters | default dict) "shared_buffers" | toJson }}
 {{- end }}
 
-{{/* Whether the values have parameters, or had some that are still to be removed. */}}
-{{- define "pgregent.appliesParameters" -}}
+{{/* When Helm runs the Job; empty if there is none. An upgrade needs it for new values, and for parameters that are still to be removed.
+A rollback repeats the Job of the earlier revision, so each revision has one. Only the output of helm template cannot be rolled back. */}}
+{{- define "pgregent.jobEvents" -}}
 {{- $applied := get (include "pgregent.dcsKeys" (list . "-config") | fromJson) "pgregent/parameters" }}
-{{- if or $applied (hasKey (.Values.postgresql | default dict) "parameters") }}on{{ end }}
+{{- if not (int .Values.replicas) }}
+{{- else if or $applied (hasKey (.Values.postgresql | default dict) "parameters") (.Values.application).name (include "pgregent.pooler" .) -}}
+post-install,post-upgrade,post-rollback
+{{- else if or (not .Values.existingSecret) (lookup "v1" "Secret" .Release.Namespace .Values.existingSecret) -}}
+post-rollback
 {{- end }}
-
-{{- define "pgregent.hasJob" -}}
-{{- if and (int .Values.replicas) (or (.Values.application).name (include "pgregent.appliesParameters" .)) }}on{{ end }}
 {{- end }}

@@ -29,6 +29,25 @@
   {{- end }}
 {{- end }}
 
+{{- $config := get (include "pgregent.dcsKeys" (list . "-config") | fromJson) "config" | default "{}" | fromJson }}
+{{- if and $replicas $config.pause (dig "status" "readyReplicas" 0 $set) }}
+  {{- fail (printf "the cluster %s is in maintenance mode, in which a new pod would not start PostgreSQL. First run: kubectl -n %s exec %s-0 -- pgregentctl resume" $name $namespace $name) }}
+{{- end }}
+
+{{- /* The open connections of the standbys would hide a wrong network until the next change of leader. */}}
+{{- if and $set (regexMatch `^[0-9.]+/` (.Values.podNetwork | default "")) }}
+  {{- $network := splitList "/" .Values.podNetwork }}
+  {{- $size := 1 }}
+  {{- range until (int (sub 32 (last $network))) }}{{ $size = mul $size 2 }}{{ end }}
+  {{- range $number := until (int $set.spec.replicas) }}
+    {{- with lookup "v1" "Pod" $namespace (printf "%s-%d" $name $number) | dig "status" "podIP" "" }}
+      {{- if ne (div (include "pgregent.ipNumber" .) $size) (div (include "pgregent.ipNumber" (first $network)) $size) }}
+        {{- fail (printf "podNetwork=%s would lock the members out of each other: %s-%d has the address %s" $.Values.podNetwork $name $number .) }}
+      {{- end }}
+    {{- end }}
+  {{- end }}
+{{- end }}
+
 {{- $stopped := not (dig "spec" "replicas" 0 $set) }}
 {{- if and $replicas $stopped (get (include "pgregent.dcsKeys" (list . "-config") | fromJson) "initialize") }}
   {{- $volumes := list }}

@@ -33,6 +33,16 @@
   {{- end }}
 {{- end }}
 
+{{- /* PostgreSQL would keep its old rules, and a new cluster would not start. */}}
+{{- range .Values.pgHba }}
+  {{- $method := `(trust|reject|scram-sha-256|md5|password|gss|sspi|ident|ldap|radius|cert|pam|bsd|oauth)` }}
+  {{- if not (regexMatch (printf `^(\S+\s+){4,}"?%s"?(\s|$)` $method) .) }}
+    {{- fail (printf "pgHba %q: the address must be followed by one of the methods %s" . $method) }}
+  {{- else if regexMatch (printf `^(\S+\s+){3}([0-9.]+|[0-9a-fA-F:.]*:[0-9a-fA-F:.]*)\s+%s(\s|$)` $method) . }}
+    {{- fail (printf "pgHba %q: the address needs a mask, such as /32" .) }}
+  {{- end }}
+{{- end }}
+
 {{- range $value := list "commonLabels" "podLabels" }}
   {{- range $key, $_ := pick (get $.Values $value | default dict) "application" "cluster-name" "role" }}
     {{- fail (printf "%s.%s: the members use this label themselves, so choose another one" $value $key) }}

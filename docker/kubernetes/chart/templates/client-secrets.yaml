@@ -31,7 +31,10 @@ data: {{ toJson $tls }}
 {{- if and (.Values.application).name (not .Values.application.existingSecret) }}
 {{- $role := .Values.application.name }}
 {{- $present := lookup "v1" "Secret" $namespace (print $name "-app") }}
-{{- $password := dig "data" "password" "" $present | b64dec | default (randAlphaNum 32) }}
+{{- $password := randAlphaNum 32 }}
+{{- if eq (dig "data" "username" "" $present | b64dec) $role }}
+  {{- $password = dig "data" "password" "" $present | b64dec | default $password }}
+{{- end }}
 {{- $login := printf "postgresql://%s:%s" $role (urlquery $password | replace "+" "%20") }}
 {{- $host := printf "%s.%s.svc" $name $namespace }}
 ---

@@ -1,24 +1,22 @@
-{{- if include "pgregent.hasJob" . }}
+{{- if include "pgregent.jobEvents" . }}
 {{- $name := include "pgregent.name" . }}
-{{- $hook := dict "helm.sh/hook" "post-install,post-upgrade,post-rollback" "helm.sh/hook-output-log-policy" "hook-failed" }}
+{{- $hook := dict "helm.sh/hook" (include "pgregent.jobEvents" .) "helm.sh/hook-output-log-policy" "hook-failed" }}
 {{- $_ := set $hook "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" -}}
 apiVersion: v1
 kind: ConfigMap
 {{ include "pgregent.metadata" (dict "root" . "suffix" "-apply" "apart" true) }}
 data:
   apply.sh: {{ .Files.Get "files/apply.sh" | toJson }}
-  {{- if include "pgregent.appliesParameters" . }}
   parameters.json: {{ printf `{"postgresql": {"parameters": %s}}` (include "pgregent.parameters" .) | toJson }}
   names: {{ include "pgregent.parameters" . | fromJson | keys | sortAlpha | join " " | quote }}
-  {{- end }}
 ---
 apiVersion: batch/v1
 kind: Job
 {{ include "pgregent.metadata" (dict "root" . "suffix" "-apply" "apart" true "annotations" $hook) }}
 spec:
   backoffLimit: 0
-  # helm uninstall leaves a Job that has failed.
-  ttlSecondsAfterFinished: 86400
+  # helm uninstall leaves a Job that has failed, and kubectl apply cannot replace one.
+  ttlSecondsAfterFinished: 600
   template:
     metadata:
       {{- $labels := merge dict (.Values.podLabels | default dict) (.Values.commonLabels | default dict) }}
@@ -33,7 +31,8 @@ spec:
       - name: apply
         {{- include "pgregent.container" . | nindent 8 }}
         command: [bash, /etc/apply/apply.sh]
-        args: [{{ quote $name }}, {{ .Values.dcs | default "endpoints" }}, {{ quote .Values.replicas }}, {{ (.Values.application).name | default "" | quote }}]
+        {{- $pooler := include "pgregent.pooler" . }}
+        args: {{ list $name (.Values.dcs | default "endpoints") (toString .Values.replicas) ((.Values.application).name | default "") $pooler | toJson }}
         resources: {requests: {cpu: 50m, memory: 64Mi}, limits: {cpu: "1", memory: 256Mi}}
         env:
         {{- include "pgregent.env" . | nindent 8 }}

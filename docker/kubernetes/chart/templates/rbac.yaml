@@ -23,7 +23,7 @@ rules:
   resources: [services]
   verbs: [create]
 {{- end }}
-{{- if include "pgregent.hasJob" . }}
+{{- if include "pgregent.jobEvents" . }}
 - apiGroups: [apps]
   # The Job waits for the end of a rollout.
   resources: [statefulsets]

@@ -56,6 +56,13 @@ spec:
         lifecycle:
           preStop:
             exec: {command: [sleep, "2"]}
+        {{- if include "pgregent.pooler" . }}
+        # A parameter with which PgBouncer cannot start must stop the rollout at the first pod. A clone may take any time before that.
+        startupProbe:
+          tcpSocket: {port: pooler}
+          periodSeconds: 2
+          failureThreshold: 1000000
+        {{- end }}
         # A replica that lags or is being copied is alive, and answers here.
         livenessProbe:
           httpGet: {path: /liveness, port: api}
