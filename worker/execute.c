@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/config/sections/chart.h"
 #include "common/core/clock.h"
 #include "common/core/invariant.h"
 #include "common/core/log.h"
@@ -161,16 +162,31 @@ static void touch_member(struct worker *w)
 }
 
 #define LAST_WRITE_MS 1000
+/* kube-proxy changes its rules once a second, so a Service leads to the old leader for that long.
+ * While the pod exists, a client is refused and tries again. Afterwards it waits for its timeout.
+ */
+#define POD_STAYS_MS 2000
+
+static void on_exit_due(struct loop *l, void *arg)
+{
+	struct worker *w = arg;
+	struct msg_shutdown_done m = { .leave_postgres = w->shutdown_leave, .exit_code = 0 };
+	(void)l;
+	link_send(&w->g, MSG_SHUTDOWN_DONE, 0, &m, NULL, 0, NULL, 0);
+	log_info("shutdown done%s", w->shutdown_leave ? ", PostgreSQL is left running" : "");
+}
 
 static void shutdown_say(struct worker *w)
 {
-	struct msg_shutdown_done m = { .leave_postgres = w->shutdown_leave, .exit_code = 0 };
 	loop_timer_stop(&w->g.loop, &w->shutdown_timer);
 	if (w->shutdown_said)
 		return;
 	w->shutdown_said = true;
-	link_send(&w->g, MSG_SHUTDOWN_DONE, 0, &m, NULL, 0, NULL, 0);
-	log_info("shutdown done%s", w->shutdown_leave ? ", PostgreSQL is left running" : "");
+	if (chart_is_used(w->g.tree))
+		loop_timer_set(
+			&w->g.loop, &w->exit_timer, clock_boot_ms() + POD_STAYS_MS, on_exit_due, w);
+	else
+		on_exit_due(NULL, w);
 }
 
 static void shutdown_step(void *arg)

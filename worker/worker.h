@@ -65,6 +65,7 @@ struct worker {
 	bool shutdown_begun, shutdown_said, shutdown_leave;
 	bool shutdown_scripts;		  /* callbacks still run */
 	struct loop_timer shutdown_timer; /* they, or the member key's last write, have this long */
+	struct loop_timer exit_timer;
 
 	/* graceful_stop.c */
 	struct graceful_stop graceful;
