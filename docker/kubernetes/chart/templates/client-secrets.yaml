@@ -47,9 +47,9 @@ data:
   database: {{ b64enc $role | quote }}
   host: {{ b64enc $host | quote }}
   port: {{ b64enc "5432" | quote }}
-  uri: {{ printf "%s@%s:5432/%s?sslmode=require" $login $host $role | b64enc | quote }}
+  uri: {{ printf "%s@%s:5432/%s?sslmode=require&connect_timeout=5" $login $host $role | b64enc | quote }}
   {{- if include "pgregent.pooler" . }}
-  pooler-uri: {{ printf "%s@%s-pooler.%s.svc:6432/%s?sslmode=require" $login $name $namespace $role | b64enc | quote }}
+  pooler-uri: {{ printf "%s@%s-pooler.%s.svc:6432/%s?sslmode=require&connect_timeout=5" $login $name $namespace $role | b64enc | quote }}
   {{- end }}
   {{- with get $tls "ca.crt" }}
   ca.crt: {{ quote . }}
