@@ -78,14 +78,14 @@ def test_a_reinstall_loses_nothing_when_the_last_leader_is_late(shop, replicas):
         # Dirty pages give the leader's last checkpoint some work, during which it would still commit.
         shop.sql("CREATE TABLE filler AS SELECT g, repeat(md5(g::text), 8) FROM generate_series(1, 100000) g")
         shop.uninstall()
+        # The pods get their signals in no order, so the leader may still have handed over.
         last = shop.keys("sync")["leader"]
-        assert last == f"shop-{replicas - 1}"
-        shop.helm("install", replicas=replicas - 1, refusal=f"would leave out {last}")
+        other = "shop-1" if last == "shop-0" else "shop-0"
         volume = NODE / "volumes" / shop.space.get("pvc", "pgdata-" + last)["spec"]["volumeName"]
         away = volume.rename(volume.with_suffix(".away"))
         shop.helm("install")
         # Either the others have every commit and go on, or they are still waiting after the lease and their own start-up have passed.
-        wait_until(lambda: shop.keys("leader").get("leader") or seconds_running(shop, "shop-0") > 45, BOUND, "the others have had their turn", 2)
+        wait_until(lambda: shop.keys("leader").get("leader") or seconds_running(shop, other) > 45, BOUND, "the others have had their turn", 2)
         away.rename(volume)
         shop.space.kubectl("delete", "pod", last)
         shop.await_healthy()
@@ -101,7 +101,13 @@ def seconds_running(shop, pod):
 def test_old_keys_without_volumes_are_refused_with_the_cure(shop, dcs):
     shop.install(replicas=1, dcs=dcs)
     shop.sql("CREATE TABLE old ()")
+    wait_until(lambda: shop.keys("sync"), BOUND, "the leader has written /sync", 1)
     shop.uninstall()
+    # This is what a cluster of two leaves behind when its second pod has led last.
+    shop.space.create("PersistentVolumeClaim", "pgdata-shop-1", metadata={"labels": {"cluster-name": "shop"}},
+                      spec={"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}})
+    shop.space.kubectl("annotate", dcs, "shop-sync", "leader=shop-1", "--overwrite")
+    shop.helm("install", refusal="replicas=1 would leave out shop-1")
     shop.space.kubectl("delete", "pvc", "--selector", "cluster-name=shop")
     cure = re.search(r"kubectl .*", shop.helm("install", refusal="none of its volumes"))[0]
     run(*shlex.split(cure))

@@ -58,8 +58,11 @@ spec:
             exec: {command: [sleep, "2"]}
         {{- if include "pgregent.pooler" . }}
         # A parameter with which PgBouncer cannot start must stop the rollout at the first pod. A clone may take any time before that.
+        # While the pooler is being turned on, it waits for its role, which only a leader with a pooler creates.
         startupProbe:
-          tcpSocket: {port: pooler}
+          exec:
+            command: [bash, -c, "(</dev/tcp/127.0.0.1/6432) || curl -s --noproxy '*' http://127.0.0.1:8008/metrics | grep -q pooler_login_refused"]
+          timeoutSeconds: 5
           periodSeconds: 2
           failureThreshold: 1000000
         {{- end }}
