@@ -43,7 +43,7 @@ class Release:
                                "authentication": {"password": "pooler-secret"}},
                     "postgresql": {"data_dir": pod.dir + "/pgdata/data", "pg_hba": [
                         "local all all trust", "hostssl replication standby all scram-sha-256", *self.rules, "host all all all scram-sha-256"]}}
-        write(f"{volume}/{version}/pgregent.yml", json.dumps(settings))
+        write(f"{volume}/{version}/pgregent.yml", json.dumps(settings), 0o600)
         for name, source in {"tls.crt": self.certificate + ".crt", "tls.key": self.certificate + ".key", "ca.crt": "ca.crt"}.items():
             write(f"{volume}/{version}/tls/{name}", pathlib.Path(self.certificates, source).read_text(), 0o600)
         old = os.path.realpath(volume + "/..data")
