@@ -63,18 +63,30 @@ check_parameters() {
 	[ $bad = 0 ] || give_up "The parameters were not applied. Correct the values, and upgrade again."
 }
 
-refusals() { pgregentctl status "$cluster" 2>&1 | grep -oE 'condition=(setting_rejected|would_not_start)' | sort -u || true; }
+# The exit status of status is the cluster's health, so only its first line shows that it has worked.
+refusals() {
+	local status
+	status=$(pgregentctl status "$cluster" 2>&1) || true
+	grep -q "^Cluster $cluster: " <<<"$status" || give_up "Could not check the parameters: $status"
+	grep -oE 'condition=(setting_rejected|would_not_start)' <<<"$status" | sort -u || true
+}
 
 # Only PostgreSQL can judge some values, such as a time zone or a library. One that it refuses must not wait in the DCS for the next restart.
 set_parameters() { # the names that were set before
-	local name removals=() before refused
+	local name removals=() before written refused now_refused
 	for name in $1; do
 		[[ " $names " == *" $name "* ]] || removals+=(--pg "$name=null")
 	done
-	before=$(pgregentctl show-config "$cluster") refused=$(refusals)
+	before=$(pgregentctl show-config "$cluster")
+	refused=$(refusals)
 	pgregentctl edit-config "$cluster" --force --apply "$here/parameters.json" "${removals[@]}"
-	if [ "$(pgregentctl show-config "$cluster")" != "$before" ] && sleep $trial_seconds && [ -n "$(comm -13 <(echo "$refused") <(refusals))" ]; then
+	written=$(pgregentctl show-config "$cluster")
+	[ "$written" = "$before" ] || sleep $trial_seconds
+	now_refused=$(refusals)
+	if [ "$written" != "$before" ] && [ -n "$(comm -13 <(echo "$refused") <(echo "$now_refused"))" ]; then
 		pgregentctl status "$cluster" || true
+		[ "$(pgregentctl show-config "$cluster")" = "$written" ] ||
+			give_up "PostgreSQL refuses the new parameters. They are still set, because the configuration has changed since. Correct the values now."
 		pgregentctl edit-config "$cluster" --force --quiet --replace - <<<"$before"
 		give_up "PostgreSQL refuses the new parameters, so the earlier ones are back. Correct the values, and upgrade again."
 	fi
