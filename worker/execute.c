@@ -22,6 +22,7 @@
 #include "worker/server/task/task.h"
 #include "worker/server/task/task_timeline.h"
 #include "worker/server/upkeep.h"
+#include "worker/server/wal_end.h"
 #include "worker/server/watchdog_orders.h"
 #include "worker/store/keeper.h"
 #include "worker/worker.h"
@@ -332,6 +333,8 @@ static void pg_action(struct worker *w, const struct ha_action *a, bool awaited)
 	case HA_SET_STATE: pgctx_set_state(&w->server.pg, a->set_state.state); break;
 	case HA_SET_SSN: upkeep_set_ssn(&w->server, &a->ssn, names_of(w, a), a->name_count); break;
 	case HA_RESUME_REPLAY: errand_resume_replay(&w->server); break;
+	case HA_CHECK_WAL: wal_end_check(&w->server); break;
+	case HA_SWITCH_WAL: errand_switch_wal(&w->server); break;
 	case HA_POKE_WAL: errand_poke_wal(&w->server); break;
 	case HA_TEST_COMMIT:
 		commit_test_start(&w->server, a->test_commit.thorough, a->test_commit.switch_wal);
@@ -343,6 +346,7 @@ static void pg_action(struct worker *w, const struct ha_action *a, bool awaited)
 	case HA_WATCHDOG_OFF: watchdog_off(&w->server); break;
 	case HA_RENAME_FAILED: upkeep_set_aside(&w->server); break;
 	case HA_CLEAR_MARK: upkeep_clear_mark(&w->server); break;
+	case HA_NOTE_OWN_WAL: upkeep_note_own_wal(&w->server); break;
 	case HA_CLEAR_OWN_WAL: upkeep_clear_own_wal(&w->server); break;
 	case HA_MARK_FAILED: upkeep_mark_failed(&w->server); break;
 	case HA_FENCE: fence_now(w); break;
@@ -422,6 +426,8 @@ static void one_action(struct worker *w, const struct ha_action *a, bool awaited
 	case HA_SET_ROLE:
 	case HA_SET_STATE:
 	case HA_SET_SSN:
+	case HA_CHECK_WAL:
+	case HA_SWITCH_WAL:
 	case HA_POKE_WAL:
 	case HA_TEST_COMMIT:
 	case HA_RESUME_REPLAY:
@@ -432,6 +438,7 @@ static void one_action(struct worker *w, const struct ha_action *a, bool awaited
 	case HA_WATCHDOG_OFF:
 	case HA_RENAME_FAILED:
 	case HA_CLEAR_MARK:
+	case HA_NOTE_OWN_WAL:
 	case HA_CLEAR_OWN_WAL:
 	case HA_MARK_FAILED:
 	case HA_FENCE: pg_action(w, a, awaited); break;

@@ -89,6 +89,8 @@ static void view_pg(const struct server *srv, struct ha_view *v)
 	v->rewind_twin = srv->rewind_twin;
 	v->rewind_leader_reset = srv->rewind_leader_reset;
 	v->rewind_restored = srv->rewind_restored;
+	v->crash_end = srv->crash_end;
+	v->wal_check = srv->wal_check.result;
 	v->rewind_fork = srv->rewind_fork;
 	v->rewind_check_again = srv->rewind_check_again;
 	v->local_history = srv->history;

@@ -51,6 +51,8 @@ enum ha_action_kind {
 	HA_SET_ROLE,	  /* .set_role: in memory only */
 	HA_SET_STATE,	  /* .set_state: in memory only */
 	HA_SET_SSN,	  /* .ssn, names: set synchronous_standby_names */
+	HA_CHECK_WAL,	  /* read the WAL that the standby has not replayed (X352) */
+	HA_SWITCH_WAL,	  /* begin the next WAL segment (X351) */
 	HA_POKE_WAL,	  /* write a little WAL, so that standbys report their LSN again */
 	HA_TEST_COMMIT,	  /* .test_commit: see whether commits wait; result in view.commit_test */
 	HA_RESUME_REPLAY, /* pg_wal_replay_resume() */
@@ -65,6 +67,7 @@ enum ha_action_kind {
 	HA_DROP_SCHEDULED_RESTART,
 	HA_REQUEST_REFUSED,  /* .refused: forget the request; the cause is plan.reason */
 	HA_CLEAR_MARK,	     /* no operation on the data directory is unfinished (pg_files.mark) */
+	HA_NOTE_OWN_WAL,     /* write OWN_WAL_FILE (X350) */
 	HA_CLEAR_OWN_WAL,    /* remove OWN_WAL_FILE (X255) */
 	HA_MARK_FAILED,	     /* the data directory is that of a failed bootstrap (L1) */
 	HA_FENCE,	     /* order the supervisor to fence now: no gentler stop would do */
@@ -109,6 +112,8 @@ struct ha_task_args {
 	enum ha_task kind;
 	bool force;	    /* a running task is cancelled, and this one begins when it has ended */
 	int64_t timeout_ms; /* 0 = the default of the task */
+	/* TASK_START_PRIMARY after a crash: it fails if the WAL ends before this LSN (X350). */
+	uint64_t flushed_lsn;
 	union {
 		/* TASK_BOOTSTRAP, TASK_BOOTSTRAP_STANDBY_LEADER */
 		struct {

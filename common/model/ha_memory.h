@@ -96,6 +96,8 @@ struct ha_race_memory {
 	int64_t unfit_ms;
 	int64_t leaving_ms;   /* the same, because it is leaving the cluster (X231) */
 	int64_t pod_ms;	      /* the same, because another pod has a higher number (X330) */
+	int64_t standby_ms;   /* the same, because a synchronous standby is starting (X350) */
+	int64_t wal_check_ms; /* when the check of its unreplayed WAL was ordered (X352) */
 	int64_t sync_version; /* version of /sync when the leader key was requested, or -1 */
 	/* During a manual switchover or failover: the version of /failover, and since when this
 	 * member has waited for another member to take the leader key (X57). */
@@ -208,6 +210,7 @@ struct ha_promote_memory {
 	 * known. */
 	uint64_t end_lsn, end_generation;
 	int64_t end_tli;
+	uint64_t reach_lsn; /* that the new timeline must reach for the standbys (X351); 0 = none */
 	/* The members that can take over once a stalled promotion has been stopped (X95). */
 	char successors[LIMIT_SYNC_NAMES][LIMIT_NAME];
 	unsigned successor_count;
@@ -356,6 +359,7 @@ struct ha_rewind_memory {
 		int64_t timeline; /* 0 = the leader is not a primary yet */
 		int64_t since_ms; /* since when both are so, and PostgreSQL runs here */
 		bool check_began, passed;
+		bool checked_early; /* the check began before the standby knew its last LSN */
 	} hold;
 	bool recovered_unchecked; /* no divergence check ran since single-user crash recovery */
 	/* The last divergence check read a crashed standby's pg_control before WAL replay. The
@@ -481,10 +485,12 @@ struct ha_stray_memory {
 	uint64_t standby_generation; /* the last postmaster that was a standby without the key */
 	struct stray_timeline seen;
 	bool own_wal;	       /* it ran outside of recovery; a start writes OWN_WAL_FILE */
-	bool older_data;       /* own_wal is due to the crash recovery of a snapshot (X350) */
+	bool older_data;       /* own_wal is due to a crash recovery after lost WAL (X350) */
 	bool own_wal_refuted;  /* OWN_WAL_FILE is there, and is to be removed */
 	uint64_t streamed_lsn; /* the replay LSN at which it began to stream with own_wal */
 	bool blocks_race;      /* its LSN may keep the leader race from having a winner */
+	struct wal_position crash_end; /* of the WAL before its crash recovery; LSN 0 = none ran */
+	bool crash_end_is_new;	       /* it has not been compared with /status yet */
 };
 
 /* Whether the second site must be asked before this member begins to write (X260). */

@@ -42,6 +42,13 @@ struct ha_peer {
 	bool watchdog_failed;
 };
 
+/* The result of the last HA_CHECK_WAL. */
+struct ha_wal_check {
+	int64_t ended_ms;
+	uint64_t received_lsn; /* when it began */
+	uint64_t end_lsn;      /* of the valid WAL in pg_wal; 0 = not found */
+};
+
 /* The one background task. Names for REST in ha_task_word(). */
 enum ha_task {
 	TASK_NONE = 0,
@@ -228,6 +235,8 @@ struct ha_view {
 			       */
 	const char
 		*rebuild_obstacle; /* why this member cannot be cloned now; NULL = it can (X271) */
+	struct wal_position crash_end; /* that the last TASK_CRASH_RECOVERY found before it ran */
+	struct ha_wal_check wal_check;
 	uint64_t rewind_fork; /* where the check saw the histories part; 0 = nowhere, not known */
 	bool rewind_check_again; /* TASK_REWIND ended: it does not agree with the check (X43) */
 	unsigned slots_to_copy;	 /* logical slots that HA_SYNC_SLOTS found to be copied from the

@@ -48,6 +48,11 @@ enum pg_db_state {
 	PG_DB_IN_PRODUCTION,
 };
 
+struct wal_position {
+	int64_t timeline;
+	uint64_t lsn;
+};
+
 /* Why pg_control says nothing. VERSION_UNKNOWN: ask pg_controldata (a job). */
 enum pg_control_fault {
 	PG_CONTROL_GOOD = 0,

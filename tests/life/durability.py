@@ -18,7 +18,7 @@ from failures import busy_database, commit_probe
 from failures.busy_database import held, titled
 
 WEIGHTS = {"promotion_with_busy_checkpointer": 3, "standbys_return_to_busy_checkpointer": 2.5, "former_leader_returns_early": 2.5,
-           "power_cut_during_bulk_load": 2, "power_cut_while_standbys_lag": 3, "agents_stop": 7}
+           "power_cut_during_bulk_load": 2, "power_cut_while_standbys_lag": 3, "leader_loses_flushed_wal": 2, "agents_stop": 7}
 BULK_MB = 44  # well beyond the maximum_lag_on_failover of init
 # A busy machine needs more than a life's ttl to start a cluster, so the step that must not wait for a lease gets a long one.
 LONG_TTL, PROMPT_S = 90, 75
@@ -180,6 +180,35 @@ class Durability:
             time.sleep(self.rng.choice([1.5, 2.5]))
             leader.cut()
         self.expect_failover(leader)
+        self.judge.settle()
+        return True
+
+    def leader_loses_flushed_wal(self) -> bool:
+        """All machines lose power, and the leader's disk lacks its last commits, as with a write cache that ignores flushes."""
+        site, leader = self.site, self.site.leader
+        if not self.whole_cluster(3) or len(site.standbys()) < 2:
+            return False
+        current = "SELECT current_setting('data_directory') || '/pg_wal/' || file_name || ' ' || file_offset FROM pg_walfile_name_offset(pg_current_wal_flush_lsn())"
+        with site.busy.paused():
+            site.sql("SELECT pg_switch_wal()")
+            site.sql("CHECKPOINT")
+            path, offset = leader.sql(current).split()
+            site.sql("SELECT pg_logical_emit_message(true, 'life', repeat('x', 30000))")
+            time.sleep(1)
+            same_segment = leader.sql(current).split()[0] == path
+            for host in site.nodes:
+                host.cut()
+            leader.boot(agent=False)
+            if same_segment:
+                self.note(f"{leader.name} has lost {path} from byte {offset} on")
+                with open(leader.path_of(path), "r+b") as f:
+                    size = f.seek(0, 2)
+                    f.seek(int(offset))
+                    f.write(bytes(size - int(offset)))
+            leader.start_agent()
+            for host in self.rng.sample(site.nodes, len(site.nodes)):
+                if host is not leader:
+                    host.boot()
         self.judge.settle()
         return True
 

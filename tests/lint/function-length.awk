@@ -4,7 +4,7 @@
 BEGIN {
 	split("seq_archive_step seq_bootstrap_step seq_clone_step seq_promote_step seq_rewind_step seq_start_step " \
 		"seq_stop_step write_step rewind_step rule_after_demotion task_start requests_message probe_sql word_set set_options " \
-		"read_setting view_build test_adopt_judge test_auth test_check test_compare test_compute test_dynamic test_errors " \
+		"one_action read_setting view_build test_adopt_judge test_auth test_check test_compare test_compute test_dynamic test_errors " \
 		"test_meaning test_regain test_requests test_restart test_switchover test_types test_unknown", names, " ")
 	for (i in names)
 		flat[names[i]] = 1

@@ -77,7 +77,7 @@ vip: the leader gives way to a member without the address (X275) | worker/ha/out
 vip: a standby without the address races like any other (X276) | worker/ha/election/race.c | i = 0; s->v->service.lacks_vip && | i = 0; false &&
 race: a member that sorts text differently leads (X240) | common/model/may_lead.c | found |= LEAD_COLLATION; | found |= 0;
 by hand: a standby that ran in single-user mode leads (X255) | worker/ha/election/race.c | if (s->quorum_active && s->m->stray.own_wal) { | if (false) {
-by hand: a last leader with older data leads (X350) | worker/ha/eligibility/peers.c | position < race_last_position(s); | position < race_last_position(s) && false; | worker/ha/eligibility/stray_timeline.c | f->control.checkpoint_lsn < c->last_lsn && | false &&
+by hand: a last leader with older data leads (X350) | worker/ha/eligibility/peers.c | position < race_last_position(s); | position < race_last_position(s) && false; | worker/ha/eligibility/lost_wal.c | m->crash_end.lsn < recorded && | m->crash_end.lsn < recorded && false &&
 by hand: a new worker forgets the single-user mode (X255) | worker/ha/eligibility/stray_timeline.c | (f->valid && f->own_wal) | false
 by hand: an unrecorded timeline wins (X255) | worker/ha/eligibility/peers.c | 	return stray_timeline_is_possible(s); | 	return false;
 by hand: a replica is not restarted for an update (X241) | worker/ha/requests/requests.c | int32_t version = s->v->blocking_update; | int32_t version = 0;

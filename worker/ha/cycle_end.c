@@ -67,6 +67,9 @@ bool finish_cycle(struct step *s)
 	bool map_late = map_waits(s);
 	if (s->m->stray.own_wal_refuted)
 		plan_add(s, HA_CLEAR_OWN_WAL);
+	else if (s->m->stray.older_data && s->v->files->valid && !s->v->files->own_wal &&
+		 s->v->task == TASK_NONE && !plan_has(s, HA_TASK_START))
+		plan_add(s, HA_NOTE_OWN_WAL);
 	if (slots_may_run(s)) {
 		plan_add(s, HA_SYNC_SLOTS);
 		if (!s->v->callbacks_called && !plan_has(s, HA_CALLBACK)) {

@@ -106,6 +106,16 @@ void errand_poke_wal(struct server *srv)
 				"could not write a WAL record for the standbys");
 }
 
+/* A segment without a record is not switched, so the commit record serves the next call. */
+void errand_switch_wal(struct server *srv)
+{
+	/* If the connection is busy, ha_step() orders this again in the next HA cycle. */
+	(void)small_sql(srv,
+		"SELECT pg_catalog.set_config('synchronous_commit', 'off', true),"
+		" pg_catalog.txid_current(), pg_catalog.pg_switch_wal()",
+		"could not switch the WAL segment");
+}
+
 void errand_again(struct server *srv)
 {
 	if (srv->poke_due)

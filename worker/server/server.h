@@ -10,6 +10,7 @@
 #include "worker/pooler/pooler.h"
 #include "worker/ha/slots/slot_drop.h"
 #include "worker/postgres/operations/wal/controldata_job.h"
+#include "worker/postgres/operations/wal/written_end.h"
 #include "worker/base/supervisor_client.h"
 #include "worker/postgres/process_state.h"
 #include "worker/postgres/pgctx.h"
@@ -114,6 +115,12 @@ struct server {
 		bool runs;
 		uint32_t epoch; /* value of probe.wal_end.epoch when the scan began */
 	} wal_scan;
+	struct {
+		bool runs;
+		struct seq_written_end written;
+		uint64_t received_lsn;
+		struct ha_wal_check result;
+	} wal_check;
 
 	/* disk_watch.c */
 	struct disk_watch {
@@ -150,6 +157,7 @@ struct server {
 	enum ha_task_result task_result;
 	int64_t task_since_ms;
 	enum ha_rewind_state rewind_check_result;
+	struct wal_position crash_end;
 	bool rewind_twin, rewind_restored, rewind_leader_reset, rewind_check_again;
 	uint64_t rewind_fork;
 	/* The diverged WAL that the last check found, for the event when it is discarded. */

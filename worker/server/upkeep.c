@@ -235,6 +235,12 @@ void upkeep_clear_mark(struct server *srv)
 	observe_mark_cleared(srv);
 }
 
+void upkeep_note_own_wal(struct server *srv)
+{
+	host_files(&srv->host, FILES_WRITE_ATOMIC, 0, 0, 0, 0, OWN_WAL_FILE, sizeof(OWN_WAL_FILE),
+		30000, on_mark_written, srv);
+}
+
 void upkeep_clear_own_wal(struct server *srv)
 {
 	host_files(&srv->host, FILES_REMOVE, 0, 0, 0, 0, OWN_WAL_FILE, sizeof(OWN_WAL_FILE), 30000,

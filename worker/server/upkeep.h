@@ -25,6 +25,7 @@ bool upkeep_ssn_on_its_way(const struct server *srv);
 void upkeep_set_aside(struct server *srv); /* renames the data directory to DIR.failed */
 bool upkeep_setting_aside(const struct server *srv);
 void upkeep_clear_mark(struct server *srv);
+void upkeep_note_own_wal(struct server *srv);
 void upkeep_clear_own_wal(struct server *srv);
 void upkeep_mark_failed(struct server *srv);
 void upkeep_callback(struct server *srv, enum ha_callback cb, enum pg_role role);

@@ -4,6 +4,7 @@
 
 #include <string.h>
 
+#include "common/core/clock.h"
 #include "common/core/ipc/files_msgs.h"
 #include "common/core/log.h"
 #include "common/core/str.h"
@@ -70,4 +71,27 @@ void wal_end_find(struct server *srv)
 		.segment_bytes = c->wal_segment_size };
 	srv->wal_scan.epoch = srv->probe.wal_end.epoch;
 	ask_slice(srv, &scan);
+}
+
+static void on_checked(struct co *co, void *arg)
+{
+	struct server *srv = arg;
+	(void)co;
+	srv->wal_check.runs = false;
+	srv->wal_check.result = (struct ha_wal_check){ .ended_ms = clock_boot_ms(),
+		.received_lsn = srv->wal_check.received_lsn,
+		.end_lsn = srv->wal_check.written.end.lsn };
+	turn_want(srv->g, "check of WAL");
+}
+
+void wal_end_check(struct server *srv)
+{
+	const struct pg_sql *f = &srv->probe.facts;
+	if (srv->wal_check.runs)
+		return;
+	srv->wal_check.runs = true;
+	srv->wal_check.received_lsn = f->receive_lsn;
+	srv->wal_check.written = (struct seq_written_end){ .control = &srv->files.control,
+		.from = { .timeline = f->timeline, .lsn = f->replay_lsn } };
+	co_start(&srv->wal_check.written.co, &srv->host, seq_written_end_step, on_checked, srv);
 }

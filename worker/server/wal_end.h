@@ -7,3 +7,6 @@
 
 /* Call after each state query. Starts a scan of pg_wal if the end of WAL has to be found. */
 void wal_end_find(struct server *srv);
+
+/* Checks that a standby can replay the WAL that it has received. The result is in the view. */
+void wal_end_check(struct server *srv);

@@ -141,6 +141,9 @@ enum files_op {
 	FILES_CHECKSUM_RECORD,
 	/* text; "" removes that record. So does FILES_MARK when the data is replaced. */
 	FILES_SET_CHECKSUM_RECORD,
+	/* bytes: a finished struct files_wal_scan. Answer: a uint64_t, the LSN up to which pg_wal
+	 * has whole pages of the incomplete record that follows, or else the end of the scan. */
+	FILES_WAL_WRITTEN,
 	FILES_OP_COUNT,
 };
 

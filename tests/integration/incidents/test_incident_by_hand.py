@@ -69,7 +69,7 @@ def test_the_last_leader_is_returned_to_a_snapshot(make):
     shutil.rmtree(n0.dir + "/data")
     os.rename(n0.dir + "/snapshot", n0.dir + "/data")
     n0.start()
-    wait_until(lambda: "older than its last shutdown rule=X350" in n0.proc.text(), BOUND, "n0 stays out of the race")
+    wait_until(lambda: "has lost WAL that it had flushed rule=X350" in n0.proc.text(), BOUND, "n0 stays out of the race")
     for m in (n1, n2):
         m.start()
     assert c.wait_leader(BOUND, but=n0).sql("TABLE acknowledged") == []

@@ -109,7 +109,7 @@ def test_replica_keeps_what_the_leaders_crash_recovery_could_not_read(rig):  # n
     wait_until(lambda: rig.leader.try_sql("SELECT count(*) FROM t WHERE v < 0") == [(0,)], BOUND, "the leader runs without the rows", 0.1)
     rig.start()
     keeps_its_data(rig)
-    # A promotion of the leader would make the replica look like one that only needs a rewind.
+    # Another promotion of the leader would make the replica look like one that only needs a rewind.
     rig.stop()
     rig.stop(rig.leader)
     rig.start_leader()

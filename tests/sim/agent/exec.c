@@ -338,6 +338,10 @@ static void postgres_action(struct sim *s, int node, const struct ha_action *a)
 				s, "RULE", "%s resumes replay that a user paused", sim_name(node));
 		n->replay_stuck = false;
 		break;
+	case HA_CHECK_WAL: /* The model's WAL is never damaged. */
+		n->w.wal_checked_ms = node_clock(s, node);
+		break;
+	case HA_SWITCH_WAL: break; /* The model has no segments. */
 	case HA_POKE_WAL:
 		if (n->pg.phase == PGP_PRIMARY) {
 			n->pg.lsn += 64;
@@ -361,6 +365,7 @@ static void postgres_action(struct sim *s, int node, const struct ha_action *a)
 				.kind = SM_FENCE, .generation = n->sup.guard.generation });
 		break;
 	case HA_RENAME_FAILED: boot_rename_failed(s, node); break;
+	case HA_NOTE_OWN_WAL: n->pg.own_wal = true; break;
 	case HA_CLEAR_OWN_WAL: n->pg.own_wal = false; break;
 	case HA_CLEAR_MARK: n->pg.mark = PG_MARK_NONE; break;
 	case HA_MARK_FAILED: n->pg.mark = PG_MARK_BOOTSTRAP; break;
@@ -433,6 +438,7 @@ static void one(struct sim *s, int node, const struct ha_action *a, bool awaited
 	case HA_RESTORE_JOB: ops_action(s, node, a); break;
 	case HA_RENAME_FAILED:
 	case HA_CLEAR_MARK:
+	case HA_NOTE_OWN_WAL:
 	case HA_CLEAR_OWN_WAL:
 	case HA_MARK_FAILED:
 	case HA_STOP_PG:
@@ -441,6 +447,8 @@ static void one(struct sim *s, int node, const struct ha_action *a, bool awaited
 	case HA_SET_STATE:
 	case HA_SET_SSN:
 	case HA_RESUME_REPLAY:
+	case HA_CHECK_WAL:
+	case HA_SWITCH_WAL:
 	case HA_POKE_WAL:
 	case HA_TEST_COMMIT:
 	case HA_CHECKPOINT:

@@ -34,6 +34,8 @@ void topo_view(const struct sim *s, int node, struct ha_view *v)
 	const struct sim_node *n = &s->nodes[node];
 	v->watchdog_armed = n->watchdog_armed;
 	v->watchdog_failed = watchdog_failed(s, node);
+	v->wal_check.ended_ms = n->w.wal_checked_ms;
+	v->crash_end = n->w.crash_end;
 	v->rewind_twin = n->w.rewind_twin;
 	bool standby = n->pg.phase == PGP_STANDBY && n->pg.streaming;
 	v->slots_to_copy = s->cfg.logical_slots && standby && !n->slots_copied;

@@ -192,6 +192,7 @@ void copy_crash_recovery(struct sim *s, int node)
 	struct sim_task *t = &n->w.task;
 	if (t->step == 0) {
 		t->step = 1;
+		n->w.crash_end = (struct wal_position){ s->branches[n->pg.branch].tli, n->pg.lsn };
 		t->until_ms =
 			node_clock(s, node) + sim_range(&s->rng, 100, 1500) + n->pg.recovery_ms;
 		n->pg.recovers_until_ms = s->now_ms + 2000 + n->pg.recovery_ms;

@@ -146,34 +146,38 @@ static void test_last_leader_with_older_data(void **state)
 	}
 }
 
-/* X350: crash recovery takes the LSN of a snapshot beyond that of the recorded shutdown. */
+/* X350: the WAL of the last leader ends at 500, and its crash recovery takes the LSN to 1000. */
 static void test_crash_recovery_does_not_hide_older_data(void **state)
 {
 	(void)state;
 	static const struct {
 		enum sync_mode mode;
 		const char *voter;
-		bool stopped, wins;
-	} rows[] = { { SYNC_QUORUM, "b", true, false }, { SYNC_PRIORITY, "b", true, false },
-		{ SYNC_QUORUM, "b", false, true }, { SYNC_QUORUM, "", true, true } };
+		uint64_t recorded, lsn_of_b;
+		bool wins;
+	} rows[] = {
+		{ SYNC_QUORUM, "b", 800, 500, false }, { SYNC_PRIORITY, "b", 800, 500, false },
+		{ SYNC_QUORUM, "", 800, 500, true }, { SYNC_QUORUM, "b", 500, 500, true },
+		{ SYNC_QUORUM, "b", 400, 508, false }, { SYNC_OFF, "", 400, 508, false },
+		{ SYNC_OFF, "", 800, 500, true },
+		{ SYNC_QUORUM, "b", 400, 1000, true }, /* b has streamed the recovery's WAL */
+	};
 	for (unsigned i = 0; i < ARRAY_LEN(rows); i++) {
 		struct fx *f = racer(rows[i].mode, "a", 0, rows[i].voter, "");
 		FX_SET(f->c.last_leader, "a");
-		f->c.last_lsn = 800;
-		f->c.last_leader_stopped = rows[i].stopped;
+		f->c.last_lsn = rows[i].recorded;
 		fx_pg(f, 'D');
-		f->files.control.checkpoint_lsn = 500;
 		fx_run(f);
 		fx_expect_task(f, TASK_CRASH_RECOVERY);
 		f->files.control.state = PG_DB_SHUTDOWNED;
 		f->files.control.checkpoint_lsn = 900;
+		f->v.crash_end = (struct wal_position){ .timeline = 1, .lsn = 500 };
 		fx_task_ends(f, TASK_CRASH_RECOVERY, TASK_RESULT_TRUE);
 		fx_run(f);
 		fx_expect_task(f, TASK_RESTART_AFTER_FAILURE);
-		f->files.own_wal = f->m.stray.own_wal;
 		fx_task_ends(f, TASK_RESTART_AFTER_FAILURE, TASK_RESULT_TRUE);
 		fx_pg(f, 'R');
-		fx_peer(f, "b", 900);
+		fx_peer(f, "b", rows[i].lsn_of_b);
 		if (wins(f) != rows[i].wins)
 			fail_msg("row %u", i);
 	}

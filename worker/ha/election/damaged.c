@@ -1,11 +1,51 @@
 /* A member with checksum failures, or without software that a database needs, leaves the free
  * leader key to a sound standby (X310). It stays eligible, because it may be the only member with
- * every commit. */
+ * every commit. A standby that cannot replay the WAL that it has received does not lead (X352). */
 #include "common/model/leaving.h"
 #include "worker/ha/election/election.h"
 #include "worker/ha/eligibility/eligibility.h"
 
 #define DAMAGED_DELAY_MS 10000 /* the sound standby may have a delay of its own (X204) */
+#define WAL_CHECK_MS	 3000  /* more than the check allows itself */
+
+void damaged_wal_check(struct step *s)
+{
+	const struct pg_sql *sql = s->v->sql;
+	if (s->m->race.wal_check_ms != 0 || !sql->valid || !sql->in_recovery ||
+		sql->receive_lsn <= sql->replay_lsn || s->standby || failover_request_is_open(s))
+		return;
+	s->m->race.wal_check_ms = s->v->now_ms;
+	plan_add(s, HA_CHECK_WAL);
+}
+
+/* A promotion would end at the damage without an error, and the other standbys would be rewound to
+ * there. This member's LSN still stands, because it may have acknowledged commits up to that. */
+bool damaged_wal_bars(struct step *s)
+{
+	const struct ha_wal_check *check = &s->v->wal_check;
+	int64_t ordered_ms = s->m->race.wal_check_ms;
+	char end[20], received[20];
+	if (ordered_ms == 0 || s->primary || failover_request_is_open(s))
+		return false;
+	if (check->ended_ms < ordered_ms) {
+		plan_wake(s, ordered_ms + WAL_CHECK_MS);
+		return s->v->now_ms < ordered_ms + WAL_CHECK_MS &&
+		       plan_done(s, RULE_X352, "checking the WAL that is not replayed yet");
+	}
+	/* restore_command may deliver a sound copy of the segment. */
+	if (check->end_lsn == 0 || check->end_lsn >= check->received_lsn ||
+		s->v->sql->replay_lsn > check->end_lsn || my_position(s) <= check->end_lsn)
+		return false;
+	str_from_lsn(check->end_lsn, end);
+	str_from_lsn(check->received_lsn, received);
+	/* The tag nofailover then keeps the others from yielding. In quorum mode they must. */
+	if (!s->quorum_active)
+		race_stay_out(s, true);
+	s->plan->log_level = HA_LOG_ERROR;
+	return plan_stuck(s, RULE_X352,
+		"not taking the leader key: pg_wal is damaged at %s, and this member has received WAL up to %s; if no other member takes over, run pgregentctl failover",
+		end, received);
+}
 
 /* A member that /sync does not name has no acknowledged commit that the polled ones all lack. */
 static bool sound_peer_could_win(const struct step *s)

@@ -17,6 +17,8 @@
 #include "worker/ha/base/base.h"
 
 /* damaged.c */
+void damaged_wal_check(struct step *s); /* before the poll, so that both run side by side */
+bool damaged_wal_bars(struct step *s);
 bool sound_standby_awaited(struct step *s);
 
 /* race.c */

@@ -128,7 +128,7 @@ static enum may standby_may(struct step *s)
 	}
 	if (s->sync_active && s->m->stray.own_wal && str_eq(s->c->sync_leader, s->v->name)) {
 		plan_note(s, HA_LOG_WARNING,
-			"not taking part in the leader race: this member led last, but its data is older than its last shutdown rule=X350");
+			"not taking part in the leader race: this member led last, but has lost WAL that it had flushed rule=X350");
 		return MAY_NO;
 	}
 	if (s->quorum_active && s->m->stray.own_wal) {
@@ -343,6 +343,8 @@ bool race_answer(struct step *s, bool yes)
 		return true;
 	if (last_leader_awaited(s))
 		return true;
+	if (lost_wal_standby_awaited(s) || damaged_wal_bars(s))
+		return true;
 	if (staying_member_awaited(s))
 		return true;
 	if (sound_standby_awaited(s))
@@ -363,7 +365,8 @@ void race_remember(struct step *s)
 {
 	if (!s->unlocked)
 		s->m->race.backoff_ms = s->m->race.wait_ms = s->m->race.unfit_ms =
-			s->m->race.leaving_ms = s->m->race.left_to_ms = s->m->race.pod_ms = 0;
+			s->m->race.leaving_ms = s->m->race.left_to_ms = s->m->race.pod_ms =
+				s->m->race.standby_ms = s->m->race.wal_check_ms = 0;
 }
 
 bool rule_no_leader(struct step *s)
@@ -372,6 +375,7 @@ bool rule_no_leader(struct step *s)
 		return false;
 	if (unfenced_primary_runs(s) || race_backoff(s))
 		return true;
+	damaged_wal_check(s);
 	enum may may = eligible(s);
 	return may == MAY_AWAIT || race_answer(s, may == MAY_YES);
 }
@@ -384,7 +388,8 @@ bool race_polled(struct step *s, enum poll_use use)
 	/* Start over if a leader has appeared, or the state has changed since the poll. */
 	if (!s->unlocked || s->primary || s->starting || s->paused || poll_outdated(s))
 		return cycle_again(s);
-	return race_answer(s, race_own_data_allows(s, true) && peers_allow(s));
+	return race_answer(
+		s, !lost_wal_shown_by_peer(s) && race_own_data_allows(s, true) && peers_allow(s));
 }
 
 /* Clears the request in /failover after this member has won the leader key. In maintenance mode a

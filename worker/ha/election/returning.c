@@ -69,6 +69,8 @@ void returning_remember(struct step *s)
 	/* The others must not wait for a leader that has stepped down to let them take over, nor
 	 * for one whose data keeps it from leading (X350). */
 	bool stepped_down = s->m->demote.mode != 0 && s->m->demote.mode != DEMOTE_SHUTDOWN;
-	if (leader_renews_its_key(s) || receives || leads || stepped_down || s->m->stray.older_data)
+	bool lost_wal = s->m->stray.older_data || (s->m->stray.own_wal && s->sync_active &&
+							  str_eq(s->c->sync_leader, s->v->name));
+	if (leader_renews_its_key(s) || receives || leads || stepped_down || lost_wal)
 		t->returning = RETURNING_NO;
 }

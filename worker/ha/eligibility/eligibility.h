@@ -37,6 +37,13 @@ void stray_timeline_remember(struct step *s);
 /* The peer as it was at its promotion by hand, if this member has more WAL. Otherwise unchanged. */
 struct ha_peer stray_timeline_undone(const struct step *s, const struct ha_peer *p);
 
+/* lost_wal.c */
+/* The LSN that this member has flushed as the last leader, by /status; 0 = none is known. */
+uint64_t lost_wal_recorded_lsn(const struct step *s, int64_t timeline);
+void lost_wal_remember(struct step *s);
+bool lost_wal_shown_by_peer(struct step *s);   /* after the poll of the leader race */
+bool lost_wal_standby_awaited(struct step *s); /* whose LSN could show it */
+
 /* peers.c */
 unsigned race_peer_obstacles(const struct step *s, const struct ha_peer *p);
 bool race_peer_barred(const struct step *s, const struct ha_peer *p);

@@ -68,21 +68,6 @@ static bool ran_outside_recovery(const struct step *s)
 	       another_member_leads_on(s, f->control.checkpoint_tli);
 }
 
-/* The last leader has recorded a shutdown checkpoint that its crashed data lacks, so that data is a
- * snapshot. Crash recovery then writes WAL where the later commits were, and can end at a higher
- * LSN than theirs (X350). */
-static bool recovers_older_data(const struct step *s)
-{
-	const struct cluster *c = s->c;
-	const struct pg_files *f = s->v->files;
-	return !s->pg_there && s->v->c_fresh && s->unlocked && s->sync_active &&
-	       c->sync_voter_count > 0 && str_eq(c->sync_leader, s->v->name) &&
-	       str_eq(c->last_leader, s->v->name) &&
-	       (c->last_leader_stopped || c->last_leader_demoted) && f->valid &&
-	       pg_control_shows_crash(&f->control) && f->control.checkpoint_lsn < c->last_lsn &&
-	       f->control.checkpoint_tli <= (c->last_lsn_timeline > 0 ? c->last_lsn_timeline : 1);
-}
-
 /* A WAL receiver also streams for a server that cannot replay what it gets. */
 static bool follows_upstream(struct step *s)
 {
@@ -102,10 +87,6 @@ static void remember_own_wal(struct step *s)
 	struct ha_stray_memory *m = &s->m->stray;
 	bool known = m->own_wal;
 	bool settled = f->valid && (!s->pg_there || !pg_files_last_ran_as_primary(f));
-	/* Crash recovery removes that evidence, so it is kept while pg_control is a primary's. */
-	m->older_data =
-		recovers_older_data(s) ||
-		(m->older_data && !s->pg_there && (!f->valid || pg_files_last_ran_as_primary(f)));
 	m->own_wal = ran_outside_recovery(s) || m->older_data || (f->valid && f->own_wal) ||
 		     (m->own_wal && !settled);
 	if (!m->own_wal || !s->pg_there)
@@ -144,6 +125,7 @@ void stray_timeline_remember(struct step *s)
 	else if (sql->valid && !sql->in_recovery && m->standby_generation == s->v->generation &&
 		 stray_timeline_is_possible(s))
 		m->seen.timeline = sql->timeline;
+	lost_wal_remember(s);
 	remember_own_wal(s);
 	if (stray_timeline_is_certain(s))
 		note_switch_point(s);

@@ -50,6 +50,7 @@ static void checkpoint_step(struct step *s)
 static bool leader_continue(struct step *s)
 {
 	checkpoint_step(s);
+	half_record_step(s);
 	switchover_if_leaving(s);
 	space_request_switchover(s);
 	if (s->standby) {
@@ -215,6 +216,7 @@ static bool promote_now(struct step *s)
 	}
 	failsafe_deactivate(s);
 	promotion_begins(s);
+	half_record_note(s);
 	s->m->promote.refused_ms = 0;
 	s->m->promote.result = TASK_RESULT_NONE;
 	struct ha_action *a = plan_task(s, TASK_PROMOTE);

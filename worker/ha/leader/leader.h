@@ -22,3 +22,7 @@ bool act_primary(struct step *s, enum act_why why);
 bool stage_watchdog(struct step *s);
 bool stage_sync(struct step *s);
 bool stage_prepromote(struct step *s);
+
+/* half_record.c */
+void half_record_note(struct step *s); /* just before a promotion */
+void half_record_step(struct step *s);

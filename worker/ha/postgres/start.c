@@ -83,6 +83,7 @@ static bool recover(struct step *s, int64_t timeout_ms)
 		sync_start_strict(s);
 		struct ha_action *a = plan_task(s, TASK_START_PRIMARY);
 		a->task.start.role = PG_ROLE_PRIMARY;
+		a->task.flushed_lsn = lost_wal_recorded_lsn(s, pg_control_timeline(k));
 		a->task.timeout_ms = timeout_ms;
 		s->m->postgres.recovering = true;
 		return plan_done(s, RULE_B2, "starting primary after failure");

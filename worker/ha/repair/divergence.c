@@ -105,6 +105,7 @@ void data_replaced(struct ha_memory *m)
 {
 	m->rewind.twin = m->rewind.recovered_unchecked = m->rewind.remote_restored = false;
 	m->timeline.diverged = m->timeline.told = false;
+	lost_wal_forget(m);
 }
 
 void rewind_check_ended(struct step *s, enum ha_task_result result)

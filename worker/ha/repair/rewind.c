@@ -129,6 +129,7 @@ bool rewind_step(struct step *s)
 			plan_task(s, TASK_REWIND_CHECK)->task.rewind.source, LIMIT_NAME, source);
 		INVARIANT(fits);
 		s->m->rewind.hold.check_began = true;
+		s->m->rewind.hold.checked_early = !s->v->sql->valid || s->v->sql->wal_end_unknown;
 		/* Use debug level: this repeats every loop_wait, and the check logs any change. */
 		s->plan->log_level = HA_LOG_DEBUG;
 		return plan_done(s, RULE_6_3, "checking whether this node diverged from %s", shown);

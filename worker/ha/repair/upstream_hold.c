@@ -46,6 +46,41 @@ static bool leader_has(
 	       lsn <= history_left_at(c->history, c->history_count, timeline);
 }
 
+/* Whether the leader may have written that timeline itself, and was promoted after its own crash
+ * recovery. /history does not name the leader of timeline 1. */
+static bool leader_may_lead_again(
+	const struct step *s, const struct member *leader, int64_t timeline)
+{
+	const struct cluster *c = s->c;
+	if (leader->timeline == timeline)
+		return leader->returning == RETURNING_FROM_CRASH;
+	for (unsigned i = 1; i < c->history_count; i++) {
+		if (c->history[i].timeline == timeline)
+			return c->history[i - 1].new_leader[0] == '\0' ||
+			       str_eq(c->history[i - 1].new_leader, c->history[i].new_leader);
+	}
+	return true;
+}
+
+/* Such a leader may have lost WAL, and written other records at those LSNs. It has polled the
+ * standbys that kept running, but perhaps not this one. Streaming would overwrite the last local
+ * segment, and with it the only sign that the data is of another history (X350). */
+static bool lsn_proves_nothing(
+	const struct step *s, const struct member *leader, int64_t timeline, uint64_t lsn)
+{
+	return s->v->sql->valid && s->m->timeline.streamed_from[0] == '\0' &&
+	       leader_may_lead_again(s, leader, timeline) &&
+	       lsn != history_left_at(s->c->history, s->c->history_count, timeline);
+}
+
+/* A check before the start has compared only the WAL that pg_control names. */
+static bool check_is_owed(const struct step *s)
+{
+	const struct ha_upstream_hold *h = &s->m->rewind.hold;
+	return !h->check_began ||
+	       (h->checked_early && s->v->sql->valid && !s->v->sql->wal_end_unknown);
+}
+
 /* The check may lack a login, and /history a row. A standby may also need the leader's WAL before
  * it accepts connections. The leader notices if such a server has diverged after all (X281). */
 static bool waited_in_vain(const struct step *s)
@@ -54,7 +89,10 @@ static bool waited_in_vain(const struct step *s)
 	bool soon_known = s->v->sql->valid ? s->v->sql->wal_end_unknown
 					   : pg_control_shows_crash(&s->v->files->control);
 	int64_t since_ms = s->starting ? s->v->state_since_ms : h->since_ms;
-	return h->timeline != 0 && !soon_known && s->v->now_ms - since_ms >= s->set->loop_wait_ms;
+	/* On a busy machine loop_wait can pass before the check has had its turn. */
+	int64_t limit_ms =
+		s->v->sql->valid && check_is_owed(s) ? s->set->ttl_ms : s->set->loop_wait_ms;
+	return h->timeline != 0 && !soon_known && s->v->now_ms - since_ms >= limit_ms;
 }
 
 enum upstream_hold upstream_hold(const struct step *s)
@@ -81,8 +119,9 @@ enum upstream_hold upstream_hold(const struct step *s)
 	bool on_its_timeline = leads_as_primary(s, leader) && leader->timeline == timeline &&
 			       cluster_status_timeline(s->c) <= timeline;
 	bool copied = !s->v->sql->valid && (s->v->files->backup_label || rewound_for_leader(s));
-	if (on_its_timeline || follows || copied ||
-		(known && leader_has(s, leader, timeline, lsn)) || waited_in_vain(s))
+	bool behind = known && leader_has(s, leader, timeline, lsn) &&
+		      !lsn_proves_nothing(s, leader, timeline, lsn);
+	if (on_its_timeline || follows || copied || behind || waited_in_vain(s))
 		return HOLD_NONE;
 	return HOLD_UNCHECKED;
 }
@@ -108,7 +147,7 @@ void upstream_hold_remember(struct step *s)
 void upstream_hold_step(struct step *s, enum upstream_hold hold)
 {
 	const struct ha_upstream_hold *h = &s->m->rewind.hold;
-	if (hold != HOLD_NONE && h->timeline != 0 && !h->check_began &&
+	if (hold != HOLD_NONE && h->timeline != 0 && check_is_owed(s) &&
 		s->m->rewind.state != REWIND_CHECK &&
 		(hold == HOLD_DIVERGED || s->v->now_ms - h->since_ms >= HISTORY_EXPECTED_MS))
 		rewind_trigger(s);
@@ -119,5 +158,6 @@ void upstream_hold_checked(struct step *s, bool diverged)
 	struct ha_upstream_hold *h = &s->m->rewind.hold;
 	int64_t timeline;
 	uint64_t lsn;
-	h->passed = h->check_began && !diverged && wal_end(s, &timeline, &lsn);
+	h->passed = h->check_began && !diverged && wal_end(s, &timeline, &lsn) &&
+		    !(h->checked_early && s->v->sql->valid);
 }

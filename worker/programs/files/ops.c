@@ -311,6 +311,20 @@ static enum err_code op_wal_scan(
 	return rc;
 }
 
+static enum err_code op_wal_written(
+	struct ops *o, const struct args *a, struct ops_answer *out, struct err *err)
+{
+	struct files_wal_scan scan;
+	uint64_t lsn;
+	if (a->rest_len != sizeof(scan))
+		return err_set(err, ERR_INVAL, EINVAL, "request of %zu bytes", a->rest_len);
+	memcpy(&scan, a->rest, sizeof(scan));
+	enum err_code rc = wal_written_end(&o->fs, &scan, &lsn, err);
+	if (rc == ERR_OK)
+		buf_add(&out->data, &lsn, sizeof(lsn));
+	return rc;
+}
+
 static enum err_code op_wal_last(
 	struct ops *o, const struct args *a, struct ops_answer *out, struct err *err)
 {
@@ -511,6 +525,7 @@ static const struct op {
 	[FILES_TIMELINES_HOLD] = { "reserve timeline IDs", op_timelines_hold, 0, REST_NONE },
 	[FILES_TIMELINES_DROP] = { "release timeline IDs", op_timelines_drop, 0, REST_NONE },
 	[FILES_WAL_SCAN] = { "scan WAL", op_wal_scan, 0, REST_BYTES },
+	[FILES_WAL_WRITTEN] = { "find the end of the WAL", op_wal_written, 0, REST_BYTES },
 	[FILES_WAL_LAST] = { "find the last WAL", op_wal_last, 0, REST_NONE },
 	[FILES_CHECK_STORAGE] = { "check storage", op_check_storage, 0, REST_NONE },
 	[FILES_WRITE_TEST_BEGIN] = { "begin the write test", op_write_test_begin, 0, REST_NONE },

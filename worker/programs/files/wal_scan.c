@@ -238,7 +238,7 @@ static uint32_t timeline_at(const struct reader *r, uint64_t end)
 	return r->file_timeline;
 }
 
-enum err_code wal_scan(const struct fs *fs, struct files_wal_scan *scan, struct err *err)
+static enum err_code check_request(const struct files_wal_scan *scan, struct err *err)
 {
 	if (!is_power_of_two(scan->segment_bytes) || scan->segment_bytes < SEGMENT_BYTES_MIN ||
 		scan->timeline == 0 || scan->end % _Alignof(struct record_header) != 0 ||
@@ -246,6 +246,13 @@ enum err_code wal_scan(const struct fs *fs, struct files_wal_scan *scan, struct 
 		return err_set(err, ERR_INVAL, EINVAL,
 			"WAL at LSN %" PRIX64 " of timeline %u, in segments of %u bytes", scan->end,
 			scan->timeline, scan->segment_bytes);
+	return ERR_OK;
+}
+
+enum err_code wal_scan(const struct fs *fs, struct files_wal_scan *scan, struct err *err)
+{
+	if (check_request(scan, err) != ERR_OK)
+		return ERR_INVAL;
 	AUTO(buf) rows = BUF_INIT(LIMIT_HISTORY * sizeof(struct history_row) + 1);
 	struct reader r = { .fs = fs, .segment_bytes = scan->segment_bytes, .fd = -1, .err = err };
 	r.rc = choose_target(&r, scan->timeline, &rows);
@@ -256,6 +263,26 @@ enum err_code wal_scan(const struct fs *fs, struct files_wal_scan *scan, struct 
 		if (!scan->finished)
 			scan->end_timeline = timeline_at(&r, scan->end);
 	}
+	if (r.fd >= 0)
+		close(r.fd);
+	return r.rc;
+}
+
+enum err_code wal_written_end(
+	const struct fs *fs, const struct files_wal_scan *scan, uint64_t *out_lsn, struct err *err)
+{
+	if (check_request(scan, err) != ERR_OK)
+		return ERR_INVAL;
+	struct files_wal_scan rest = *scan;
+	struct reader r = { .fs = fs,
+		.segment_bytes = scan->segment_bytes,
+		.target = scan->timeline,
+		.fd = -1,
+		.err = err };
+	/* The reader stops on the page where the record turns out to be incomplete. */
+	(void)next_record(&r, &rest);
+	uint64_t page = r.page_loaded ? r.lsn - r.lsn % r.page_bytes : 0;
+	*out_lsn = page > rest.end ? page : rest.end;
 	if (r.fd >= 0)
 		close(r.fd);
 	return r.rc;

@@ -155,6 +155,8 @@ static void on_done(struct co *co, void *arg)
 					   : verdict == DIVERGENCE_NONE	    ? REWIND_NOT_NEED
 									    : REWIND_CHECK;
 	}
+	if (ended == TASK_CRASH_RECOVERY)
+		srv->crash_end = srv->tasks->crash.written.end;
 	remember_rewind(srv, ended, co);
 	/* Close the connection to the leader, or each standby would occupy one permanently. */
 	pgc_close(&srv->pg.remote);
@@ -495,7 +497,10 @@ static void start_primary(struct server *srv, const struct ha_task_args *a)
 	srv->tasks->start = (struct seq_start){ .p = &srv->pg,
 		.role = PG_ROLE_PRIMARY,
 		.timeout_ms = a->timeout_ms,
-		.lease_until_ms = lease_until(srv) };
+		.lease_until_ms = lease_until(srv),
+		.flushed_lsn = a->flushed_lsn,
+		.lease_until = lease_until,
+		.arg = srv };
 	start(srv, &srv->tasks->start.co, seq_start_step);
 }
 

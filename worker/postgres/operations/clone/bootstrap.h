@@ -1,5 +1,6 @@
 /* A new cluster and a new replica, pg_rewind: sequences. Worker process. */
 #pragma once
+#include "worker/postgres/operations/wal/written_end.h"
 #include "worker/postgres/operations/clone/citus_bootstrap.h"
 #include "worker/postgres/operations/rewind/divergence_check.h"
 #include "worker/postgres/operations/wal/archive.h"
@@ -176,6 +177,7 @@ struct seq_crash {
 	 * the evidence for pg_rewind, has archived what waited, and has marked the directory (X42).
 	 */
 	bool for_rewind;
+	struct seq_written_end written; /* result: its end, unless for_rewind */
 	/* private */
 	struct seq_archive archive;
 	struct seq_control control;

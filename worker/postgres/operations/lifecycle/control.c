@@ -204,6 +204,20 @@ static bool must_note_own_wal(const struct seq_start *s)
 	       pg_files_last_ran_as_primary(&s->files);
 }
 
+/* PostgreSQL takes a damaged record for the end of the WAL, and would serve without the later
+ * commits (X350). */
+static bool has_lost_wal(struct seq_start *s)
+{
+	char end[20], flushed[20];
+	if (s->written.end.lsn == 0 || s->written.end.lsn >= s->flushed_lsn)
+		return false;
+	str_from_lsn(s->written.end.lsn, end);
+	str_from_lsn(s->flushed_lsn, flushed);
+	co_say(&s->co, "the valid WAL ends at %s, but %s was flushed: check the storage", end,
+		flushed);
+	return true;
+}
+
 /* PostgreSQL 19 keeps this slot on a primary for retain_dead_tuples, and lets nobody drop it. On a
  * standby its xmin never advances, and hot_standby_feedback then stops VACUUM on the new primary.
  * The server removes a slot's directory that ends in .tmp, and a promotion creates the slot again.
@@ -240,6 +254,14 @@ void seq_start_step(struct co *co)
 	CO_WAIT(co);
 	if (!co->ok)
 		goto failed;
+	if (s->flushed_lsn != 0 && pg_control_shows_crash(&s->files.control)) {
+		s->written.control = &s->files.control;
+		co_call(co, &s->written.co, seq_written_end_step);
+		CO_WAIT(co);
+		if (co->cancelled || has_lost_wal(s))
+			goto failed;
+		s->lease_until_ms = s->lease_until(s->arg);
+	}
 	if (must_note_own_wal(s)) {
 		co_files(co, FILES_WRITE_ATOMIC, 0, 0, 0, OWN_WAL_FILE, sizeof(OWN_WAL_FILE),
 			FILES_MS);

@@ -1,6 +1,7 @@
 /* Sequences that change the local server: write its configuration, start, stop, restart, reload,
  * follow, promote. Each is a struct that begins with struct co; see worker/base/coroutine.h. */
 #pragma once
+#include "worker/postgres/operations/wal/written_end.h"
 #include "common/model/evidence.h"
 #include "common/core/ipc/files_msgs.h"
 #include "worker/postgres/operations/wal/controldata_job.h"
@@ -47,8 +48,14 @@ struct seq_start {
 	int64_t timeout_ms;	/* 0 = pg_ctl_timeout, and then "still starting" is no failure */
 	int64_t lease_until_ms; /* role primary: the lease it rests on */
 	bool bootstrap;		/* state "starting after custom bootstrap" */
-	bool still_starting;	/* result: not failed, but not accepting either */
+	/* After a crash: the start fails if the WAL ends before this LSN. That check takes time, so
+	 * lease_until then gives the lease anew. */
+	uint64_t flushed_lsn;
+	int64_t (*lease_until)(void *arg);
+	void *arg;
+	bool still_starting; /* result: not failed, but not accepting either */
 	/* private */
+	struct seq_written_end written;
 	struct seq_render render;
 	struct pg_files files;
 	struct seq_control control;

@@ -120,6 +120,11 @@ void seq_crash_step(struct co *co)
 		CO_WAIT(co);
 		if (!co->ok)
 			CO_RETURN(co, false, "pg_control: %s", co->note);
+		s->written.control = &s->control.files.control;
+		co_call(co, &s->written.co, seq_written_end_step);
+		CO_WAIT(co);
+		if (!co->ok)
+			log_warning("could not find the end of the WAL: %s", co->note);
 		if (!permitted(s, &err))
 			CO_RETURN(co, false, "%s", err.text);
 	}

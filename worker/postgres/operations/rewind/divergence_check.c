@@ -125,6 +125,9 @@ static void prepare_wal(struct seq_divergence_check *s)
 		.begin = branch_begin(buf_str(&s->leader_history), s->local.timeline),
 		.end = s->local.lsn + (s->local.was_shutdown ? RECORD_HEADER : 0),
 		.segment = s->local.control.files.control.wal_segment_size };
+	/* The standby replays its own pg_wal before it streams the leader's. */
+	if (s->local.received_lsn > s->wal.end && s->local.received_lsn <= s->fork)
+		s->wal.end = s->local.received_lsn;
 	/* Rewound or copied, and not started since: the last WAL was copied while the leader wrote
 	 * it, so that the end is not there yet, or is what stood in that file before. The record
 	 * that began the timeline is older than the copy, and tells two of one number apart. */
@@ -285,7 +288,16 @@ static void records_step(struct co *co)
 }
 
 /* pg_rewind takes all WAL before the switch point for common. A server that was run by hand may
- * have parted earlier, and pg_rewind would then fail or leave it inconsistent (X255). */
+ * have parted earlier (X255), and so may a leader that has lost WAL in a crash (X350). pg_rewind
+ * would then fail, leave the server inconsistent, or discard the only copy of those commits. */
+static bool may_have_parted_before_fork(const struct seq_divergence_check *s)
+{
+	const struct pg_files *f = &s->local.control.files;
+	bool standby = s->local.in_recovery && !f->backup_label && s->leader.kind != TARGET_REMOTE;
+	return s->verdict == DIVERGENCE_REWINDABLE && !s->other_branch &&
+	       s->local.timeline < s->leader_timeline && (f->own_wal || standby);
+}
+
 static void before_fork_step(struct co *co)
 {
 	struct seq_divergence_check *s = check_of(co);
@@ -293,7 +305,7 @@ static void before_fork_step(struct co *co)
 	s->fresh = false;
 	prepare_wal(s);
 	s->wal.end = s->fork;
-	s->wal.wrote_end = true;
+	s->wal.wrote_end = s->local.control.files.own_wal;
 	co_call(co, &s->wal.co, seq_same_wal_step);
 	CO_WAIT(co);
 	if (!co->ok)
@@ -332,6 +344,13 @@ static bool would_discard_wal(const struct seq_divergence_check *s)
 	       (s->verdict == DIVERGENCE_REWINDABLE || s->verdict == DIVERGENCE_TWIN);
 }
 
+/* An earlier check may have found that the leader has lost WAL, in a segment that is gone now. */
+static bool records_are_gone(const struct seq_divergence_check *s)
+{
+	return s->verdict == DIVERGENCE_NONE && s->wal.result == SAMEWAL_UNKNOWN && !s->fresh &&
+	       s->leader.kind != TARGET_REMOTE && s->evidence == NULL;
+}
+
 /* This standby has only received its WAL, on a timeline that is the leader's. If the leader has
  * other records there, its crash recovery has ended early, as at a damaged record. */
 static bool leader_lost_wal(const struct seq_divergence_check *s)
@@ -347,7 +366,7 @@ static void reset_step(struct co *co)
 	struct seq_divergence_check *s = check_of(co);
 	const struct pg_control *c = &s->local.control.files.control;
 	CO_BEGIN(co);
-	s->reset = (struct seq_reset_check){ .conn = &s->p->remote,
+	s->reset = (struct seq_reset_check){ .conn = records_are_gone(s) ? NULL : &s->p->remote,
 		.leader = s->leader.name,
 		.lost_lsn = leader_lost_wal(s) ? s->local.lsn + 1 : 0,
 		.redo_lsn = c->valid ? c->checkpoint_redo : s->local.lsn };
@@ -440,9 +459,7 @@ void seq_divergence_check_step(struct co *co)
 	if (co->ok && s->verdict == DIVERGENCE_NONE) {
 		co_call(co, &s->part, records_step);
 		CO_WAIT(co);
-	} else if (co->ok && s->verdict == DIVERGENCE_REWINDABLE && !interrupted(s) &&
-		   !s->other_branch && s->local.control.files.own_wal &&
-		   s->local.timeline < s->leader_timeline) {
+	} else if (co->ok && !interrupted(s) && may_have_parted_before_fork(s)) {
 		co_call(co, &s->part, before_fork_step);
 		CO_WAIT(co);
 	}
@@ -450,7 +467,7 @@ void seq_divergence_check_step(struct co *co)
 		co_call(co, &s->part, count_commits_step);
 		CO_WAIT(co);
 	}
-	if (co->ok && would_discard_wal(s)) {
+	if (co->ok && (would_discard_wal(s) || records_are_gone(s))) {
 		co_call(co, &s->part, reset_step);
 		CO_WAIT(co);
 	}

@@ -100,7 +100,8 @@ static bool read_ours(struct seq_same_wal *s, uint32_t timeline)
 }
 
 /* The segment in which a timeline ends is also stored under the next timeline's ID. A server that
- * replayed it from there may have anything in the file with the old ID. */
+ * replayed it from there may have anything in the file with the old ID, and a promotion renames
+ * that file to .partial. */
 static uint32_t owner_of_segment(const struct seq_same_wal *s)
 {
 	uint64_t lsn = s->look == 1 ? s->end - 1 : s->begin;
@@ -168,7 +169,7 @@ void seq_same_wal_step(struct co *co)
 		if (leader_read_failed(co))
 			CO_RETURN(co, false, "%s", co->note);
 		compare(s);
-		if (s->result != SAMEWAL_OTHER || owner_of_segment(s) <= s->timeline ||
+		if (s->result == SAMEWAL_SAME || owner_of_segment(s) <= s->timeline ||
 			!read_ours(s, owner_of_segment(s)))
 			continue;
 		CO_WAIT(co);

@@ -42,6 +42,7 @@ void seq_local_position_step(struct co *co)
 	const struct pg_sql *f = s->p->probe != NULL ? &s->p->probe->facts : NULL;
 	CO_BEGIN(co);
 	s->timeline = 0;
+	s->received_lsn = 0;
 	s->in_recovery = s->was_shutdown = false;
 	s->control.p = s->p;
 	co_call(co, &s->control.co, seq_control_read_step);
@@ -54,6 +55,7 @@ void seq_local_position_step(struct co *co)
 		CO_RETURN(co, take_control(s), "pg_control does not show the end of the WAL");
 	s->timeline = f->timeline;
 	s->lsn = f->in_recovery ? f->replay_lsn : f->flush_lsn;
+	s->received_lsn = f->in_recovery ? f->receive_lsn : 0;
 	s->in_recovery = f->in_recovery;
 	if (s->timeline == 0 || s->lsn == 0)
 		CO_RETURN(co, false, "PostgreSQL does not report it");

@@ -10,6 +10,7 @@ struct seq_local_position {
 	struct seq_control control; /* files.valid is false if the directory could not be read */
 	int64_t timeline;
 	uint64_t lsn;
+	uint64_t received_lsn; /* of a running standby, which may not have replayed it; else 0 */
 	bool in_recovery;
 	bool was_shutdown; /* lsn is the start of the last checkpoint */
 };

@@ -74,7 +74,7 @@ void seq_reset_check_step(struct co *co)
 	if (!co->ok || !str_to_lsn(buf_str(&co->data), &s->reset_lsn) ||
 		s->reset_lsn <= s->redo_lsn) {
 		s->reset_lsn = s->lost_lsn;
-		if (s->reset_lsn <= s->redo_lsn) {
+		if (s->reset_lsn <= s->redo_lsn && s->conn != NULL) {
 			co_sql(co, s->conn, oldest_head_sql, NULL, 0, SQL_MS);
 			CO_WAIT(co);
 			if (!co->ok)
@@ -85,7 +85,7 @@ void seq_reset_check_step(struct co *co)
 			s->reset_lsn = reset_lsn_of(PQgetvalue(co->res, 0, 0));
 		}
 		if (s->reset_lsn <= s->redo_lsn)
-			CO_RETURN(co, true, "no reset");
+			CO_RETURN(co, true, "done");
 		remember(s);
 		CO_WAIT(co);
 		buf_done(&s->text);

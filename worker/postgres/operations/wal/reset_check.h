@@ -12,7 +12,8 @@
 
 struct seq_reset_check {
 	struct co co;
-	struct pgc *conn; /* set up for the leader, with the role of pg_rewind */
+	/* Set up for the leader, with the role of pg_rewind. NULL: only RESET_FILE is read. */
+	struct pgc *conn;
 	const char *leader;
 	uint64_t redo_lsn; /* of this member's last checkpoint or restartpoint */
 	uint64_t

@@ -1,0 +1,119 @@
+/* A last leader whose storage has lost WAL that it had flushed, as after a power cut with a write
+ * cache, a damaged record, or a return to a snapshot (X350).
+ *
+ * Its crash recovery hides the loss. It appends checkpoints, and with archive_mode it switches the
+ * segment, so this member's LSN then beats that of standbys with more commits. The evidence is
+ * therefore where the WAL ended before that recovery, compared with /status and with the standbys.
+ */
+#include "worker/ha/cluster_ops/pg_upgrade.h"
+#include "worker/ha/eligibility/eligibility.h"
+
+#define LOOK_MS 200
+
+uint64_t lost_wal_recorded_lsn(const struct step *s, int64_t timeline)
+{
+	const struct cluster *c = s->c;
+	const struct pg_upgrade *upgrade = pgu_peek(c);
+	/* During a major upgrade /status may have the LSN of the other data directory. */
+	bool applies = s->v->c_fresh && str_eq(c->last_leader, s->v->name) && history_applies(s) &&
+		       (upgrade == NULL || pgu_ended(upgrade)) &&
+		       timeline <= (c->last_lsn_timeline > 0 ? c->last_lsn_timeline : 1);
+	return applies ? c->last_lsn : 0;
+}
+
+/* Only synchronous standbys are sure to have the commits that this member lacks. */
+static bool standbys_have_every_commit(const struct step *s)
+{
+	return s->sync_active && s->c->sync_voter_count > 0 &&
+	       str_eq(s->c->sync_leader, s->v->name);
+}
+
+static void found(struct step *s, const char *witness, uint64_t lsn)
+{
+	struct ha_stray_memory *m = &s->m->stray;
+	char ours[20], theirs[20];
+	str_from_lsn(m->crash_end.lsn, ours);
+	str_from_lsn(lsn, theirs);
+	if (!m->older_data)
+		plan_note(s, HA_LOG_ERROR,
+			"this member has lost WAL: it ended at %s before crash recovery, but %s has %s; check its storage rule=X350",
+			ours, witness, theirs);
+	m->older_data = true;
+}
+
+void lost_wal_remember(struct step *s)
+{
+	const struct pg_sql *sql = s->v->sql;
+	struct ha_stray_memory *m = &s->m->stray;
+	if (sql->valid && (!sql->in_recovery || (!s->unlocked && pg_sql_gets_wal(sql))))
+		lost_wal_forget(s->m);
+	/* Later this member may have written the LSN after its crash recovery there. */
+	if (!m->crash_end_is_new || !s->v->c_fresh)
+		return;
+	m->crash_end_is_new = false;
+	uint64_t recorded = lost_wal_recorded_lsn(s, m->crash_end.timeline);
+	if (m->crash_end.lsn != 0 && m->crash_end.lsn < recorded && standbys_have_every_commit(s))
+		found(s, "/status", recorded);
+}
+
+static bool led_last_and_crashed(const struct step *s)
+{
+	const struct wal_position *end = &s->m->stray.crash_end;
+	return end->lsn != 0 && end->timeline == my_timeline(s) && !s->primary &&
+	       str_eq(s->sync_active ? s->c->sync_leader : s->c->last_leader, s->v->name);
+}
+
+/* A standby may have got the WAL of the crash recovery: all of it by streaming, or its switched
+ * segment from the archive. */
+static bool has_lost_wal(const struct step *s, const struct ha_peer *p)
+{
+	uint64_t mine = my_position(s), segment = s->v->files->control.wal_segment_size;
+	bool from_recovery =
+		p->position == mine || (segment != 0 && p->position == mine - mine % segment);
+	return p->answered && p->in_recovery && p->timeline == my_timeline(s) &&
+	       p->position > s->m->stray.crash_end.lsn && !from_recovery;
+}
+
+bool lost_wal_shown_by_peer(struct step *s)
+{
+	for (unsigned i = 0; led_last_and_crashed(s) && i < s->peer_count; i++) {
+		const struct ha_peer *p = &s->v->peers[i];
+		if (!has_lost_wal(s, p) || (!s->sync_active && !race_yields_to(s, p)))
+			continue;
+		found(s, p->name, p->position);
+		/* With asynchronous replication the others would yield to this member's LSN. */
+		if (!s->sync_active)
+			race_stay_out(s, true);
+		return true;
+	}
+	return false;
+}
+
+static const char *starting_standby(const struct step *s)
+{
+	for (unsigned i = 0; i < s->peer_count; i++) {
+		const struct ha_peer *p = &s->v->peers[i];
+		const struct member *key = cluster_member_peek(s->c, p->name);
+		if (key == NULL || key->start_fails || key->stopped)
+			continue;
+		if (p->answered ? p->position == 0 : key->returning != RETURNING_NO)
+			return p->name;
+	}
+	return NULL;
+}
+
+bool lost_wal_standby_awaited(struct step *s)
+{
+	const char *name = starting_standby(s);
+	if (name == NULL || !led_last_and_crashed(s) || !standbys_have_every_commit(s) ||
+		failover_request_is_open(s))
+		return false;
+	if (s->m->race.standby_ms == 0)
+		s->m->race.standby_ms = s->v->now_ms;
+	if (s->v->now_ms >= s->m->race.standby_ms + s->set->ttl_ms)
+		return false;
+	plan_wake(s, s->v->now_ms + LOOK_MS);
+	return plan_done(s, RULE_X350,
+		"waiting up to %d seconds for %s to start, and to show that the crash has lost no WAL",
+		(int)(s->set->ttl_ms / 1000), name);
+}
