@@ -107,6 +107,26 @@ def test_a_standby_that_returns_after_the_promotion_keeps_its_history(make):
     assert n1.proc.text().count("started streaming") == streams
 
 
+def test_a_lone_leader_and_a_former_standby_swap_their_volumes(make):
+    c, _ = start(make, 2, synchronous_mode="quorum", maximum_lag_on_failover=1 << 30)
+    n0, n1 = c.members
+    stop(n1)
+    wait_promise(c, [], 0)
+    n0.sql("CREATE TABLE t AS SELECT generate_series(1, 1000)")
+    stop(n0)
+    for old, new in ((n0.dir + "/data", n0.dir + "/aside"), (n1.dir + "/data", n0.dir + "/data"), (n0.dir + "/aside", n1.dir + "/data")):
+        os.rename(old, new)
+    n0.start()
+    wait_until(lambda: "has lost WAL that it had flushed rule=X350" in n0.proc.text(), BOUND, "n0 stays out of the race")
+    n1.start()
+    wait_until(lambda: n1.try_sql(COUNT) == [(1000,)], BOUND, "n1 runs")
+    op = Operator(c, n1)
+    op.finds("no_leader", None, "", "pgregentctl failover")
+    op.ok("failover", "it", "--candidate", "n1", "--force")
+    assert c.wait_leader(BOUND) is n1
+    wait_until(lambda: n0.try_sql(COUNT) == [(1000,)], BOUND, "n0 follows")
+
+
 def test_a_crashed_primary_with_a_damaged_record_is_not_restarted_in_place(make):
     c = three(make, "quorum")
     n0 = c.members[0]

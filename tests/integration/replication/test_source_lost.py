@@ -12,11 +12,13 @@ from namespaces.own_network import own_network
 from basics.util import descendants, freeze, wait_until
 
 pytestmark = pytest.mark.root
-# Holds the first directory listing of one client, on the server with this port alone.
+# Holds the first directory listing of one client, on the server with this port alone. The divergence check, which looks for the oldest
+# segment, passes.
 SLOW_LISTING = """
 ALTER FUNCTION pg_ls_dir(text, boolean, boolean) RENAME TO real_ls_dir;
 CREATE FUNCTION pg_catalog.pg_ls_dir(text, boolean, boolean) RETURNS SETOF text LANGUAGE sql AS
-    $$SELECT pg_sleep(600) WHERE inet_server_port() = %d AND (current_setting('application_name') = 'Patroni leader') = %s;
+    $$SELECT pg_sleep(600) WHERE inet_server_port() = %d AND (current_setting('application_name') = 'Patroni leader') = %s
+          AND strpos(current_query(), 'oldest') = 0;
       SELECT real_ls_dir($1, $2, $3)$$
 """
 

@@ -146,6 +146,24 @@ static void test_last_leader_with_older_data(void **state)
 	}
 }
 
+/* X350: the last leader had no synchronous standby, and is at LSN 1000. */
+static void test_older_volume_of_a_lone_leader(void **state)
+{
+	(void)state;
+	static const struct {
+		uint64_t recorded;
+		bool stopped, wins;
+	} rows[] = { { 900, true, true }, { 2000, true, false }, { 2000, false, true } };
+	for (unsigned i = 0; i < ARRAY_LEN(rows); i++) {
+		struct fx *f = racer(SYNC_QUORUM, "a", 0, "", "");
+		FX_SET(f->c.last_leader, "a");
+		f->c.last_lsn = rows[i].recorded;
+		f->c.last_leader_stopped = rows[i].stopped;
+		if (wins(f) != rows[i].wins)
+			fail_msg("row %u", i);
+	}
+}
+
 /* X350: the WAL of the last leader ends at 500, and its crash recovery takes the LSN to 1000. */
 static void test_crash_recovery_does_not_hide_older_data(void **state)
 {
@@ -524,6 +542,7 @@ int main(void)
 		cmocka_unit_test(test_start_by_hand),
 		cmocka_unit_test(test_restored_sync_key_with_revisions),
 		cmocka_unit_test(test_last_leader_with_older_data),
+		cmocka_unit_test(test_older_volume_of_a_lone_leader),
 		cmocka_unit_test(test_crash_recovery_does_not_hide_older_data),
 		cmocka_unit_test(test_effective_tags),
 		cmocka_unit_test(test_took_over_and_was_lost),

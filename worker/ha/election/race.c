@@ -126,7 +126,7 @@ static enum may standby_may(struct step *s)
 		enum may may = manual_race_begin(s);
 		return may == MAY_GO_ON ? MAY_NO : may;
 	}
-	if (s->sync_active && s->m->stray.own_wal && str_eq(s->c->sync_leader, s->v->name)) {
+	if (lost_wal_bars(s)) {
 		plan_note(s, HA_LOG_WARNING,
 			"not taking part in the leader race: this member led last, but has lost WAL that it had flushed rule=X350");
 		return MAY_NO;

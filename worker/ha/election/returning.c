@@ -2,6 +2,7 @@
  * has, it cannot tell a lost leader from one that starts late, and the others may wait for its LSN.
  * The member key publishes the result, and last_leader.c decides on it (X290, X291). */
 #include "worker/ha/election/election.h"
+#include "worker/ha/eligibility/eligibility.h"
 
 /* pg_control shows how PostgreSQL has ended only until the next start. So a later worker of the
  * same agent takes the result from the member key. */
@@ -69,8 +70,8 @@ void returning_remember(struct step *s)
 	/* The others must not wait for a leader that has stepped down to let them take over, nor
 	 * for one whose data keeps it from leading (X350). */
 	bool stepped_down = s->m->demote.mode != 0 && s->m->demote.mode != DEMOTE_SHUTDOWN;
-	bool lost_wal = s->m->stray.older_data || (s->m->stray.own_wal && s->sync_active &&
-							  str_eq(s->c->sync_leader, s->v->name));
+	bool lost_wal =
+		s->m->stray.older_data || (s->unlocked && s->v->sql->valid && lost_wal_bars(s));
 	if (leader_renews_its_key(s) || receives || leads || stepped_down || lost_wal)
 		t->returning = RETURNING_NO;
 }

@@ -21,11 +21,25 @@ uint64_t lost_wal_recorded_lsn(const struct step *s, int64_t timeline)
 	return applies ? c->last_lsn : 0;
 }
 
-/* Only synchronous standbys are sure to have the commits that this member lacks. */
-static bool standbys_have_every_commit(const struct step *s)
+static bool led_synchronously(const struct step *s)
 {
-	return s->sync_active && s->c->sync_voter_count > 0 &&
-	       str_eq(s->c->sync_leader, s->v->name);
+	return s->sync_active && str_eq(s->c->sync_leader, s->v->name);
+}
+
+/* Whether the commits that this member lacks can be expected to exist. Synchronous standbys have
+ * them. Without those, only a planned stop shows it: no crash has lost that WAL, so this is another
+ * volume than the one that was shut down. */
+static bool commits_exist_elsewhere(const struct step *s)
+{
+	return led_synchronously(s) && (s->c->sync_voter_count > 0 || s->c->last_leader_stopped);
+}
+
+bool lost_wal_bars(const struct step *s)
+{
+	/* With synchronous standbys, their responses decide (peers.c). */
+	bool older_volume = s->c->sync_voter_count == 0 && commits_exist_elsewhere(s) &&
+			    my_position(s) < lost_wal_recorded_lsn(s, my_timeline(s));
+	return led_synchronously(s) && (s->m->stray.own_wal || older_volume);
 }
 
 static void found(struct step *s, const char *witness, uint64_t lsn)
@@ -52,7 +66,7 @@ void lost_wal_remember(struct step *s)
 		return;
 	m->crash_end_is_new = false;
 	uint64_t recorded = lost_wal_recorded_lsn(s, m->crash_end.timeline);
-	if (m->crash_end.lsn != 0 && m->crash_end.lsn < recorded && standbys_have_every_commit(s))
+	if (m->crash_end.lsn != 0 && m->crash_end.lsn < recorded && commits_exist_elsewhere(s))
 		found(s, "/status", recorded);
 }
 
@@ -105,7 +119,7 @@ static const char *starting_standby(const struct step *s)
 bool lost_wal_standby_awaited(struct step *s)
 {
 	const char *name = starting_standby(s);
-	if (name == NULL || !led_last_and_crashed(s) || !standbys_have_every_commit(s) ||
+	if (name == NULL || !led_last_and_crashed(s) || !led_synchronously(s) ||
 		failover_request_is_open(s))
 		return false;
 	if (s->m->race.standby_ms == 0)
