@@ -118,7 +118,6 @@ struct server {
 	struct {
 		bool runs;
 		struct seq_written_end written;
-		uint64_t received_lsn;
 		struct ha_wal_check result;
 	} wal_check;
 

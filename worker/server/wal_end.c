@@ -79,7 +79,7 @@ static void on_checked(struct co *co, void *arg)
 	(void)co;
 	srv->wal_check.runs = false;
 	srv->wal_check.result = (struct ha_wal_check){ .ended_ms = clock_boot_ms(),
-		.received_lsn = srv->wal_check.received_lsn,
+		.received_lsn = srv->wal_check.written.received_lsn,
 		.end_lsn = srv->wal_check.written.end.lsn };
 	turn_want(srv->g, "check of WAL");
 }
@@ -90,8 +90,8 @@ void wal_end_check(struct server *srv)
 	if (srv->wal_check.runs)
 		return;
 	srv->wal_check.runs = true;
-	srv->wal_check.received_lsn = f->receive_lsn;
 	srv->wal_check.written = (struct seq_written_end){ .control = &srv->files.control,
-		.from = { .timeline = f->timeline, .lsn = f->replay_lsn } };
+		.from = { .timeline = f->timeline, .lsn = f->replay_lsn },
+		.received_lsn = f->receive_lsn };
 	co_start(&srv->wal_check.written.co, &srv->host, seq_written_end_step, on_checked, srv);
 }

@@ -169,6 +169,32 @@ static void test_an_incomplete_or_damaged_record_is_the_end(void **state)
 	assert_int_equal(scan_from(FIRST, 0).end, end);
 }
 
+static uint64_t written_end(void)
+{
+	struct err err = ERR_INIT;
+	struct files_wal_scan scan = scan_from(FIRST, 0);
+	uint64_t lsn = 0;
+	assert_int_equal(wal_written_end(&fs, &scan, &lsn, &err), ERR_OK);
+	return lsn;
+}
+
+static void test_whole_pages_of_an_incomplete_record_count_as_written(void **state)
+{
+	(void)state;
+	uint64_t end = add_record(100, 0);
+	write_segments(1, 1, 1);
+	assert_int_equal(written_end(), end);
+	add_record(SEGMENT, 0);
+	write_segments(1, 1, 1);
+	assert_int_equal(written_end(), 2 * SEGMENT);
+	memset(wal + 2 * SEGMENT, 0, SEGMENT); /* a segment that was only allocated */
+	write_segments(1, 2, 2);
+	assert_int_equal(written_end(), 2 * SEGMENT);
+	memset(wal + FIRST + 3 * PAGE, 0, PAGE);
+	write_segments(1, 1, 1);
+	assert_int_equal(written_end(), FIRST + 3 * PAGE);
+}
+
 static void test_old_content_of_a_recycled_segment(void **state)
 {
 	(void)state;
@@ -252,6 +278,7 @@ int main(void)
 		TEST(test_a_segment_switch),
 		TEST(test_the_last_wal),
 		TEST(test_an_incomplete_or_damaged_record_is_the_end),
+		TEST(test_whole_pages_of_an_incomplete_record_count_as_written),
 		TEST(test_old_content_of_a_recycled_segment),
 		TEST(test_the_newest_timeline_is_followed),
 		TEST(test_a_file_that_cannot_be_read_is_an_error),

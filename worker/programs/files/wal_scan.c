@@ -139,10 +139,12 @@ static bool open_segment(struct reader *r, uint64_t segment)
 	struct segment_header h;
 	if (r->fd < 0 || !read_at(r, &h, sizeof(h), 0))
 		return false;
+	if (h.page.lsn != segment * r->segment_bytes || h.segment_bytes != r->segment_bytes ||
+		!is_power_of_two(h.page_bytes) || h.page_bytes < PAGE_BYTES_MIN ||
+		h.page_bytes > PAGE_BYTES_MAX)
+		return false;
 	r->page_bytes = h.page_bytes;
-	return h.page.lsn == segment * r->segment_bytes && h.segment_bytes == r->segment_bytes &&
-	       is_power_of_two(h.page_bytes) && h.page_bytes >= PAGE_BYTES_MIN &&
-	       h.page_bytes <= PAGE_BYTES_MAX;
+	return true;
 }
 
 /* Loads the page that r->lsn is on, and steps over the page's header. A page of a recycled segment

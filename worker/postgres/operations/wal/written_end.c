@@ -18,6 +18,16 @@ static bool take_answer(const struct co *co, void *out, size_t size)
 	return true;
 }
 
+/* No record before the redo LSN can precede one after it, which rules out recycled pages. */
+static struct files_wal_scan scan_from(const struct pg_control *c, uint64_t lsn)
+{
+	return (struct files_wal_scan){ .end = lsn,
+		.last_start = c->checkpoint_redo < lsn ? c->checkpoint_redo : 0,
+		.timeline = c->checkpoint_tli,
+		.end_timeline = c->checkpoint_tli,
+		.segment_bytes = c->wal_segment_size };
+}
+
 static bool take_last_segment(struct seq_written_end *s)
 {
 	struct files_wal_last last;
@@ -37,11 +47,7 @@ void seq_written_end_step(struct co *co)
 	s->until_ms = clock_boot_ms() + SCAN_MS;
 	if (s->from.lsn == 0)
 		s->from = (struct wal_position){ pg_control_timeline(c), c->checkpoint_redo };
-	s->scan = (struct files_wal_scan){ .end = s->from.lsn,
-		.last_start = c->checkpoint_redo < s->from.lsn ? c->checkpoint_redo : 0,
-		.timeline = c->checkpoint_tli,
-		.end_timeline = c->checkpoint_tli,
-		.segment_bytes = c->wal_segment_size };
+	s->scan = scan_from(c, s->from.lsn);
 	while (!s->scan.finished && clock_boot_ms() < s->until_ms) {
 		co_files(co, FILES_WAL_SCAN, 0, 0, 0, &s->scan, sizeof(s->scan), FILES_MS);
 		CO_WAIT(co);
@@ -59,8 +65,18 @@ void seq_written_end_step(struct co *co)
 	s->scan.timeline = s->scan.end_timeline;
 	co_files(co, FILES_WAL_WRITTEN, 0, 0, 0, &s->scan, sizeof(s->scan), FILES_MS);
 	CO_WAIT(co);
-	if (!take_answer(co, &s->end.lsn, sizeof(s->end.lsn)))
+	if (!take_answer(co, &s->written_lsn, sizeof(s->written_lsn)))
 		CO_RETURN(co, false, "%s", co->note);
-	s->end.timeline = s->scan.timeline;
+	/* Encrypted WAL looks damaged at once. The last checkpoint's records tell the two apart. */
+	if (s->scan.end == s->from.lsn &&
+		(s->received_lsn == 0 || s->written_lsn < s->received_lsn)) {
+		s->scan = scan_from(c, c->checkpoint_redo);
+		co_files(co, FILES_WAL_SCAN, 0, 0, 0, &s->scan, sizeof(s->scan), FILES_MS);
+		CO_WAIT(co);
+		if (!take_answer(co, &s->scan, sizeof(s->scan)) ||
+			s->scan.end == c->checkpoint_redo)
+			CO_RETURN(co, false, "no record of the last checkpoint is readable");
+	}
+	s->end = (struct wal_position){ s->from.timeline, s->written_lsn };
 	CO_END(co);
 }
