@@ -34,6 +34,10 @@ def test_its_slot_advances_while_it_reads_the_archive(backups):
     """After a lost connection PostgreSQL streams again only at the end of the archive, which such a replica never reaches."""
     b = backups()
     n0, n1 = start_delayed(b, "8s")
+    n1.sql("ALTER SYSTEM SET hot_standby_feedback = on")
+    n1.sql("SELECT pg_reload_conf()")
+    holds_vacuum = "SELECT xmin IS NOT NULL FROM pg_replication_slots WHERE slot_name = 'n1'"
+    wait_until(lambda: n0.sql(holds_vacuum) == [(True,)], BOUND, "the slot has an xmin")
     archive_segment(b, n0)
     n0.sql("SELECT pg_terminate_backend(pid) FROM pg_stat_replication")
     slot = "SELECT restart_lsn - '0/0', active FROM pg_replication_slots WHERE slot_name = 'n1'"
@@ -41,8 +45,7 @@ def test_its_slot_advances_while_it_reads_the_archive(backups):
 
     def advanced():
         archive_segment(b, n0)
-        lsn, active = n0.sql(slot)[0]
-        return lsn > first and not active
+        return any(lsn > first and not active for lsn, active in n0.sql(slot)) and n0.sql(holds_vacuum) == [(False,)]
     wait_until(advanced, BOUND, "the slot advances without a connection", 0.2)
     assert n0.sql(slot)[0][0] <= n1.sql("SELECT pg_last_wal_replay_lsn() - '0/0'")[0][0]
 

@@ -265,7 +265,8 @@ bool slots_stale_xmin(const struct slots_in *in, const struct slot_wanted *want,
 	 * return. Keep all slots during a change of leader, when a standby may be about to
 	 * connect. */
 	bool promoting = in_recovery && str_eq(in->c->leader, in->me);
-	return !want->expected_active && !want->retained && !slot->active && slot->xmin != 0 &&
+	bool unused = !want->expected_active || want->bypassed;
+	return unused && !want->retained && !slot->active && slot->xmin != 0 &&
 	       !cluster_unlocked(in->c) && !promoting;
 }
 

@@ -59,8 +59,9 @@ unsigned slots_plan_size(const struct slots_in *in);
 void slots_plan_make(const struct slots_in *in, struct slots_plan *out);
 const struct slot_wanted *slots_plan_find(const struct slots_plan *plan, const char *name);
 
-/* Whether to recreate a physical slot to clear its xmin. When a standby moves to another upstream,
- * its old slot keeps the xmin from hot_standby_feedback, which would hold back vacuum for ever. */
+/* Whether to recreate a physical slot to clear its xmin. When a standby moves to another upstream
+ * or to the archive, its old slot keeps the xmin from hot_standby_feedback, which would hold back
+ * vacuum for ever. */
 bool slots_stale_xmin(const struct slots_in *in, const struct slot_wanted *want,
 	const struct pg_slot *slot, bool in_recovery);
 
