@@ -198,6 +198,9 @@ const char activity_query[] =
 	"'oldest_database', (SELECT json_build_object('database', datname, 'age', "
 	"age(datfrozenxid))"
 	" FROM pg_database ORDER BY age(datfrozenxid) DESC LIMIT 1),"
+	"'oldest_multixact', (SELECT json_build_object('database', datname, 'age', "
+	"mxid_age(datminmxid))"
+	" FROM pg_database ORDER BY mxid_age(datminmxid) DESC LIMIT 1),"
 	"'horizon', (SELECT holder FROM (SELECT greatest(age(xmin), age(catalog_xmin)) AS age,"
 	" 'replication slot ' || slot_name AS holder FROM pg_replication_slots UNION ALL"
 	" SELECT age(transaction), 'prepared transaction ' || transaction FROM pg_prepared_xacts "
@@ -403,6 +406,13 @@ static void detect_wraparound(struct explain *ex)
 		condition_holds(&ex->conditions,
 			age >= limit ? CONDITION_WRAPAROUND_STOP : CONDITION_WRAPAROUND_NEAR,
 			.count = age, .limit = limit, .database = json_path_str(oldest, "database"),
+			.reason = json_path_str(ex->vitals.activity, "horizon"));
+	/* At this limit only statements that need a new multixact fail, so it stays a warning. */
+	oldest = json_object_get(ex->vitals.activity, "oldest_multixact");
+	if (age <= XID_AGE_WARNING && number(oldest, "age") > XID_AGE_WARNING)
+		condition_holds(&ex->conditions, CONDITION_WRAPAROUND_NEAR,
+			.count = number(oldest, "age"), .limit = limit,
+			.database = json_path_str(oldest, "database"),
 			.reason = json_path_str(ex->vitals.activity, "horizon"));
 }
 

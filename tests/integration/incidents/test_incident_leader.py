@@ -101,6 +101,10 @@ def a_database_near_wraparound(c, op):
     old = op.finds("wraparound_near", n0, r"17000\d{5} transactions old", "End old transactions")
     run_pg(old.advised("vacuumdb --all").split() + ["-h", "127.0.0.1", "-p", str(n0.pg), "-U", "postgres"])
     op.gone("wraparound_near")
+    n0.sql("UPDATE pg_database SET datminmxid = (4294967296 - 1800000000)::text::xid WHERE datname = 'postgres'")
+    op.finds("wraparound_near", n0, r"multixact ID, in database postgres, is 18000\d{5} ", "vacuumdb --all")
+    n0.sql("UPDATE pg_database SET datminmxid = '1' WHERE datname = 'postgres'")
+    op.gone("wraparound_near")
 
 
 def a_scheduled_restart(c, op):
