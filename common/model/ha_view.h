@@ -47,6 +47,7 @@ struct ha_wal_check {
 	int64_t ended_ms;
 	uint64_t received_lsn; /* when it began */
 	uint64_t end_lsn;      /* of the valid WAL in pg_wal; 0 = not found */
+	uint64_t record_end;   /* where an incomplete record there would end; 0 = not known */
 };
 
 /* The one background task. Names for REST in ha_task_word(). */

@@ -80,7 +80,8 @@ static void on_checked(struct co *co, void *arg)
 	srv->wal_check.runs = false;
 	srv->wal_check.result = (struct ha_wal_check){ .ended_ms = clock_boot_ms(),
 		.received_lsn = srv->wal_check.written.received_lsn,
-		.end_lsn = srv->wal_check.written.end.lsn };
+		.end_lsn = srv->wal_check.written.end.lsn,
+		.record_end = srv->wal_check.written.written.record_end };
 	turn_want(srv->g, "check of WAL");
 }
 

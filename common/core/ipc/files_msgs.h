@@ -141,8 +141,7 @@ enum files_op {
 	FILES_CHECKSUM_RECORD,
 	/* text; "" removes that record. So does FILES_MARK when the data is replaced. */
 	FILES_SET_CHECKSUM_RECORD,
-	/* bytes: a finished struct files_wal_scan. Answer: a uint64_t, the LSN up to which pg_wal
-	 * has whole pages of the incomplete record that follows, or else the end of the scan. */
+	/* bytes: a finished struct files_wal_scan. Answer: struct files_wal_written. */
 	FILES_WAL_WRITTEN,
 	FILES_OP_COUNT,
 };
@@ -201,6 +200,14 @@ struct files_wal_scan {
 	uint32_t finished; /* no valid record follows */
 };
 _Static_assert(sizeof(struct files_wal_scan) == 32, "layout is the contract");
+
+/* The incomplete record after the end of a scan. A primary flushes and sends whole pages of a
+ * record before it has written all of it. */
+struct files_wal_written {
+	uint64_t lsn;	     /* the end of its whole pages, or else that of the scan */
+	uint64_t record_end; /* about where it would end; 0 = only its first page is there */
+};
+_Static_assert(sizeof(struct files_wal_written) == 16, "layout is the contract");
 
 /* The last WAL in pg_wal, on the highest timeline that has a segment there. */
 struct files_wal_last {

@@ -169,13 +169,13 @@ static void test_an_incomplete_or_damaged_record_is_the_end(void **state)
 	assert_int_equal(scan_from(FIRST, 0).end, end);
 }
 
-static uint64_t written_end(void)
+static struct files_wal_written written(void)
 {
 	struct err err = ERR_INIT;
 	struct files_wal_scan scan = scan_from(FIRST, 0);
-	uint64_t lsn = 0;
-	assert_int_equal(wal_written_end(&fs, &scan, &lsn, &err), ERR_OK);
-	return lsn;
+	struct files_wal_written out = { 0 };
+	assert_int_equal(wal_written_end(&fs, &scan, &out, &err), ERR_OK);
+	return out;
 }
 
 static void test_whole_pages_of_an_incomplete_record_count_as_written(void **state)
@@ -183,16 +183,18 @@ static void test_whole_pages_of_an_incomplete_record_count_as_written(void **sta
 	(void)state;
 	uint64_t end = add_record(100, 0);
 	write_segments(1, 1, 1);
-	assert_int_equal(written_end(), end);
-	add_record(SEGMENT, 0);
+	assert_int_equal(written().lsn, end);
+	assert_int_equal(written().record_end, 0);
+	end = add_record(3 * SEGMENT, 0);
 	write_segments(1, 1, 1);
-	assert_int_equal(written_end(), 2 * SEGMENT);
+	assert_int_equal(written().lsn, 2 * SEGMENT);
+	assert_in_range(written().record_end, end, end + PAGE);
 	memset(wal + 2 * SEGMENT, 0, SEGMENT); /* a segment that was only allocated */
 	write_segments(1, 2, 2);
-	assert_int_equal(written_end(), 2 * SEGMENT);
+	assert_int_equal(written().lsn, 2 * SEGMENT);
 	memset(wal + FIRST + 3 * PAGE, 0, PAGE);
 	write_segments(1, 1, 1);
-	assert_int_equal(written_end(), FIRST + 3 * PAGE);
+	assert_int_equal(written().lsn, FIRST + 3 * PAGE);
 }
 
 static void test_old_content_of_a_recycled_segment(void **state)

@@ -12,13 +12,16 @@
  * ordinary records, and makes a needless switch cheap. */
 #define MARGIN_DIVISOR 16
 
+/* Another standby may get more of the record than this one has, from the archive. */
 void half_record_note(struct step *s)
 {
+	const struct ha_wal_check *check = &s->v->wal_check;
 	uint64_t segment = s->v->files->control.wal_segment_size;
-	s->m->promote.reach_lsn = 0;
-	if (segment != 0 && !s->m->timeline.has_shutdown_checkpoint)
-		s->m->promote.reach_lsn =
-			(my_position(s) + segment / MARGIN_DIVISOR) / segment * segment;
+	uint64_t end = my_position(s) + segment / MARGIN_DIVISOR;
+	if (check->received_lsn == s->v->sql->receive_lsn && check->record_end > end)
+		end = check->record_end;
+	bool possible = segment != 0 && !s->m->timeline.has_shutdown_checkpoint;
+	s->m->promote.reach_lsn = possible ? end / segment * segment : 0;
 }
 
 void half_record_step(struct step *s)

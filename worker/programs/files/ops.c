@@ -315,13 +315,13 @@ static enum err_code op_wal_written(
 	struct ops *o, const struct args *a, struct ops_answer *out, struct err *err)
 {
 	struct files_wal_scan scan;
-	uint64_t lsn;
+	struct files_wal_written written;
 	if (a->rest_len != sizeof(scan))
 		return err_set(err, ERR_INVAL, EINVAL, "request of %zu bytes", a->rest_len);
 	memcpy(&scan, a->rest, sizeof(scan));
-	enum err_code rc = wal_written_end(&o->fs, &scan, &lsn, err);
+	enum err_code rc = wal_written_end(&o->fs, &scan, &written, err);
 	if (rc == ERR_OK)
-		buf_add(&out->data, &lsn, sizeof(lsn));
+		buf_add(&out->data, &written, sizeof(written));
 	return rc;
 }
 

@@ -61,7 +61,8 @@ struct reader {
 	bool page_loaded;
 	struct page_header header;
 	unsigned char page[PAGE_BYTES_MAX];
-	uint64_t lsn; /* of the next byte */
+	uint64_t lsn;	     /* of the next byte */
+	uint64_t record_end; /* estimated by the last page that has continued a record */
 	enum err_code rc;
 	struct err *err;
 };
@@ -185,6 +186,9 @@ static enum outcome read_record(struct reader *r, struct record_header *out)
 			if (!(r->header.flags & CONTINUES_RECORD) ||
 				r->header.continued_bytes != total - done)
 				return RECORD_INVALID;
+			uint64_t rest = total - done;
+			r->record_end = r->lsn + rest +
+					(rest / r->page_bytes + 1) * sizeof(struct segment_header);
 		}
 		uint32_t at = (uint32_t)(r->lsn % r->page_bytes), n = r->page_bytes - at;
 		uint32_t wanted = (done < sizeof(*out) ? (uint32_t)sizeof(*out) : total) - done;
@@ -270,8 +274,8 @@ enum err_code wal_scan(const struct fs *fs, struct files_wal_scan *scan, struct 
 	return r.rc;
 }
 
-enum err_code wal_written_end(
-	const struct fs *fs, const struct files_wal_scan *scan, uint64_t *out_lsn, struct err *err)
+enum err_code wal_written_end(const struct fs *fs, const struct files_wal_scan *scan,
+	struct files_wal_written *out, struct err *err)
 {
 	if (check_request(scan, err) != ERR_OK)
 		return ERR_INVAL;
@@ -284,7 +288,8 @@ enum err_code wal_written_end(
 	/* The reader stops on the page where the record turns out to be incomplete. */
 	(void)next_record(&r, &rest);
 	uint64_t page = r.page_loaded ? r.lsn - r.lsn % r.page_bytes : 0;
-	*out_lsn = page > rest.end ? page : rest.end;
+	*out = (struct files_wal_written){ .lsn = page > rest.end ? page : rest.end,
+		.record_end = r.record_end };
 	if (r.fd >= 0)
 		close(r.fd);
 	return r.rc;

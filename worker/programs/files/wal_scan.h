@@ -11,10 +11,9 @@
  * and no error; a file that exists and cannot be read is an error. */
 MUST_USE enum err_code wal_scan(const struct fs *fs, struct files_wal_scan *scan, struct err *err);
 
-/* A primary flushes and sends whole pages of a record before it has written all of it. This finds
- * how far that can have gone after the end of a finished scan. */
-MUST_USE enum err_code wal_written_end(
-	const struct fs *fs, const struct files_wal_scan *scan, uint64_t *out_lsn, struct err *err);
+/* Reads the incomplete record after the end of a finished scan. */
+MUST_USE enum err_code wal_written_end(const struct fs *fs, const struct files_wal_scan *scan,
+	struct files_wal_written *out, struct err *err);
 
 /* Finds the last WAL in pg_wal without pg_control, and also behind a damaged or missing segment. */
 MUST_USE enum err_code wal_find_last(

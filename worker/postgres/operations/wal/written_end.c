@@ -65,11 +65,11 @@ void seq_written_end_step(struct co *co)
 	s->scan.timeline = s->scan.end_timeline;
 	co_files(co, FILES_WAL_WRITTEN, 0, 0, 0, &s->scan, sizeof(s->scan), FILES_MS);
 	CO_WAIT(co);
-	if (!take_answer(co, &s->written_lsn, sizeof(s->written_lsn)))
+	if (!take_answer(co, &s->written, sizeof(s->written)))
 		CO_RETURN(co, false, "%s", co->note);
 	/* Encrypted WAL looks damaged at once. The last checkpoint's records tell the two apart. */
 	if (s->scan.end == s->from.lsn &&
-		(s->received_lsn == 0 || s->written_lsn < s->received_lsn)) {
+		(s->received_lsn == 0 || s->written.lsn < s->received_lsn)) {
 		s->scan = scan_from(c, c->checkpoint_redo);
 		co_files(co, FILES_WAL_SCAN, 0, 0, 0, &s->scan, sizeof(s->scan), FILES_MS);
 		CO_WAIT(co);
@@ -77,6 +77,6 @@ void seq_written_end_step(struct co *co)
 			s->scan.end == c->checkpoint_redo)
 			CO_RETURN(co, false, "no record of the last checkpoint is readable");
 	}
-	s->end = (struct wal_position){ s->from.timeline, s->written_lsn };
+	s->end = (struct wal_position){ s->from.timeline, s->written.lsn };
 	CO_END(co);
 }

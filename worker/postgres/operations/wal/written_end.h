@@ -11,11 +11,11 @@ struct seq_written_end {
 	/* For a standby: its replay LSN, and the timeline that it receives. All 0 for a crashed
 	 * primary, whose WAL is read from its last checkpoint. */
 	struct wal_position from;
-	uint64_t received_lsn;	 /* of that standby */
-	struct wal_position end; /* result; the LSN is 0 if it could not be found */
+	uint64_t received_lsn;		  /* of that standby */
+	struct wal_position end;	  /* result; the LSN is 0 if it could not be found */
+	struct files_wal_written written; /* result, with the incomplete record */
 	/* private */
 	struct files_wal_scan scan;
-	uint64_t written_lsn;
 	int64_t until_ms;
 };
 void seq_written_end_step(struct co *co);
