@@ -76,6 +76,7 @@ static void decode_member_checks(struct member *m, const json_t *v)
 	forecast_decode(json_object_get(v, "forecast"), &m->forecast);
 	m->collation_differs = json_is_true(json_object_get(v, "collation_differs"));
 	m->checksum_failures = json_is_true(json_object_get(v, "checksum_failures"));
+	m->wal_damaged = json_is_true(json_object_get(v, "wal_damaged"));
 	m->lacks_software = json_is_true(json_object_get(v, "lacks_software"));
 	m->stray =
 		(struct stray_timeline){ .timeline = json_path_int(v, "promoted_by_hand.timeline"),

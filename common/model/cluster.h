@@ -74,6 +74,7 @@ struct member {
 	struct forecast forecast;
 	struct stray_timeline stray;
 	bool collation_differs;	       /* it sorts text differently from the leader (X240) */
+	bool wal_damaged;	       /* it cannot replay what it has received (X352) */
 	bool checksum_failures;	       /* its PostgreSQL has found damaged pages (X310) */
 	bool lacks_software;	       /* that a database needs (X310) */
 	char cannot_reach[LIMIT_NAME]; /* the leader whose address takes no connection from it */
@@ -257,7 +258,7 @@ static inline bool member_is_never_elected(const struct member *m)
 /* Whether this member could lead, but some queries would fail on it (X310). */
 static inline bool member_is_impaired(const struct member *m)
 {
-	return m->checksum_failures || m->lacks_software;
+	return m->checksum_failures || m->lacks_software || m->wal_damaged;
 }
 /* Whether a manual failover names this member. That request overrides some obstacles. */
 static inline bool cluster_failover_names(const struct cluster *c, const char *name)

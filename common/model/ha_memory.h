@@ -98,6 +98,7 @@ struct ha_race_memory {
 	int64_t pod_ms;	      /* the same, because another pod has a higher number (X330) */
 	int64_t standby_ms;   /* the same, because a synchronous standby is starting (X350) */
 	int64_t wal_check_ms; /* when the check of its unreplayed WAL was ordered (X352) */
+	bool wal_damaged;     /* that check keeps it from leading */
 	int64_t sync_version; /* version of /sync when the leader key was requested, or -1 */
 	/* During a manual switchover or failover: the version of /failover, and since when this
 	 * member has waited for another member to take the leader key (X57). */

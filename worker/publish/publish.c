@@ -516,6 +516,8 @@ static void add_candidacy(const struct publish *pb, json_t *o)
 		json_object_set_new(o, "checksum_failures", json_true());
 	if (database_check_finds_lack(pb->server))
 		json_object_set_new(o, "lacks_software", json_true());
+	if (pb->g->mem->race.wal_damaged)
+		json_object_set_new(o, "wal_damaged", json_true());
 	const struct stray_timeline *stray = &pb->g->mem->stray.seen;
 	if (stray->lsn != 0)
 		json_object_set_new(o, "promoted_by_hand",

@@ -149,8 +149,6 @@ def test_a_standby_with_a_damaged_record_does_not_win_by_its_received_lsn(make, 
     overwrite(damaged, name, offset + 1001, b"\xff\xfe\xfd")
     power_off(n0)
     wait_until(lambda: "pg_wal is damaged" in damaged.proc.text(), BOUND, "n1 stays out of the race")
-    if mode:
-        Operator(c, sound).ok("failover", "it", "--candidate", "n2", "--force")
     assert c.wait_leader(BOUND, but=n0) is sound and sound.sql(COUNT) == [(1000,)]
 
 

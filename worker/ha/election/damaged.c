@@ -25,6 +25,7 @@ bool damaged_wal_bars(struct step *s)
 	const struct ha_wal_check *check = &s->v->wal_check;
 	int64_t ordered_ms = s->m->race.wal_check_ms;
 	char end[20], received[20];
+	s->m->race.wal_damaged = false;
 	if (ordered_ms == 0 || s->primary || failover_request_is_open(s))
 		return false;
 	if (check->ended_ms < ordered_ms) {
@@ -38,7 +39,8 @@ bool damaged_wal_bars(struct step *s)
 		return false;
 	str_from_lsn(check->end_lsn, end);
 	str_from_lsn(check->received_lsn, received);
-	/* The tag nofailover then keeps the others from yielding. In quorum mode they must. */
+	/* The others then ignore its priority. Outside of quorum mode they ignore its LSN too. */
+	s->m->race.wal_damaged = true;
 	if (!s->quorum_active)
 		race_stay_out(s, true);
 	s->plan->log_level = HA_LOG_ERROR;

@@ -363,6 +363,7 @@ bool race_answer(struct step *s, bool yes)
 
 void race_remember(struct step *s)
 {
+	s->m->race.wal_damaged &= s->unlocked;
 	if (!s->unlocked)
 		s->m->race.backoff_ms = s->m->race.wait_ms = s->m->race.unfit_ms =
 			s->m->race.leaving_ms = s->m->race.left_to_ms = s->m->race.pod_ms =
