@@ -171,6 +171,23 @@ def test_a_repository_that_hangs_does_not_keep_a_standby_from_streaming(backups)
     b.release("all")
 
 
+def test_a_repository_that_hangs_does_not_hold_crash_recovery(backups):
+    b = backups(n=1, holds=True).start()
+    n0, = b.c.members
+    b.back_up()
+    b.hold("pgbackrest-archive-push")
+    b.insert(1)
+    (segment,), = n0.sql("SELECT pg_walfile_name(pg_switch_wal())")
+    b.wait_held("pgbackrest-archive-push")
+    kill_node(n0)
+    b.c.store.delete("leader")
+    n0.start()
+    b.wait_rows([1])
+    assert "before it can be lost" in n0.proc.text()
+    b.release("pgbackrest-archive-push")
+    wait_until(lambda: glob.glob(f"{b.section['repository']}/archive/**/{segment}-*", recursive=True), BOUND, "the segment is archived", 0.5)
+
+
 def test_verify_and_clones(backups, work):
     b = backups(section={"options": {"job-retry": 0}}).start()
     n0, n1 = b.c.members

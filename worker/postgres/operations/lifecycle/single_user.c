@@ -16,6 +16,9 @@
 #define FILES_MS    30000
 #define CLEAR_MS    600000
 #define OPTIONS_MAX 16384 /* postmaster.opts */
+/* The cluster may have no leader until crash recovery has ended. A segment that is not archived in
+ * this time stays, and is archived after a promotion or before a rewind. */
+#define ARCHIVE_MS 20000
 
 static void remove_file(struct co *co, const char *name)
 {
@@ -106,9 +109,10 @@ void seq_crash_step(struct co *co)
 		goto ended;
 	}
 	if (!s->for_rewind) {
-		s->archive = (struct seq_archive){
-			.p = p, .last_timeline = s->led_timeline, .why = "was led by this member"
-		};
+		s->archive = (struct seq_archive){ .p = p,
+			.last_timeline = s->led_timeline,
+			.why = "was led by this member",
+			.patience_ms = ARCHIVE_MS };
 		co_call(co, &s->archive.co, seq_archive_step);
 		CO_WAIT(co);
 		if (co->cancelled)

@@ -241,6 +241,11 @@ static void told(struct seq_archive *s)
 		s->co.note);
 }
 
+static bool has_patience(const struct seq_archive *s)
+{
+	return s->lost_ms < (s->patience_ms != 0 ? s->patience_ms : LOST_MAX_MS);
+}
+
 static bool is_on(const char *archive_mode)
 {
 	return str_eq(archive_mode, "on") || str_eq(archive_mode, "always");
@@ -304,7 +309,7 @@ void seq_archive_step(struct co *co)
 				(long long)s->total);
 			CO_RETURN(co, true, "no archive_command");
 		}
-		while (!co->cancelled && s->lost_ms < LOST_MAX_MS && next_segment(s)) {
+		while (!co->cancelled && has_patience(s) && next_segment(s)) {
 			look_at_segment(s);
 			CO_WAIT(co);
 			if (segment_errno(s) == ENOENT) {
@@ -321,7 +326,8 @@ void seq_archive_step(struct co *co)
 			log_info("archiving segment %s before it can be lost", s->segment);
 			s->began_ms = clock_boot_ms();
 			archive_run(co, p, "archive_command", s->command, archive_wal_dir(p),
-				s->segment, JOB_LOG_OUTPUT | JOB_DIES_WITH_US, COMMAND_MS);
+				s->segment, JOB_LOG_OUTPUT | JOB_DIES_WITH_US,
+				s->patience_ms != 0 ? s->patience_ms : COMMAND_MS);
 			CO_WAIT(co);
 			if (co->ok) {
 				co_files(co, FILES_ARCHIVE_DONE, 0, 0, 0, s->segment,
@@ -332,7 +338,7 @@ void seq_archive_step(struct co *co)
 		}
 		/* More than one answer holds: the rest comes when these are out of the list. */
 	} while (!co->cancelled && s->total > FILES_ARCHIVE_MAX && s->archived > s->before &&
-		 s->lost_ms < LOST_MAX_MS);
+		 has_patience(s));
 	buf_done(&s->names);
 	if (co->cancelled)
 		CO_RETURN(co, false, "cancelled");

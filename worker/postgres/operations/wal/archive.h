@@ -28,6 +28,9 @@ struct seq_archive {
 	 * segment of ours under such a name would make the archive refuse the true one. */
 	uint32_t last_timeline;
 	const char *why; /* completes "timeline N ..." in the log */
+	/* The limit for one command, and for all failures together; 0 = the long limits of a step
+	 * that would remove the segments. */
+	int64_t patience_ms;
 	unsigned archived, failed, withheld;
 	/* The oldest segment that failed, and why. `unanswered`: some command did not exit with an
 	 * error of its own, but hung, was killed or could not be run. */
