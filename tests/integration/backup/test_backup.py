@@ -188,6 +188,21 @@ def test_a_repository_that_hangs_does_not_hold_crash_recovery(backups):
     wait_until(lambda: glob.glob(f"{b.section['repository']}/archive/**/{segment}-*", recursive=True), BOUND, "the segment is archived", 0.5)
 
 
+def test_a_leader_in_an_earlier_time_zone_takes_backups(backups, monkeypatch):
+    monkeypatch.setenv("TZ", "EAST-5:30")
+    b = backups(n=1).start()
+    n0, = b.c.members
+    b.back_up()
+    stop(n0)
+    monkeypatch.setenv("TZ", "WEST+8")
+    n0.start()
+    wait_until(lambda: n0.is_primary() and labels(b), BOUND, "n0 leads again", 0.5)
+    first = labels(b)
+    b.back_up("--type", "full")
+    b.back_up("--type", "incr")
+    assert labels(b)[:-2] == first and not os.path.exists(b.section["repository"] + "/pgregent-foreign")
+
+
 def test_verify_and_clones(backups, work):
     b = backups(section={"options": {"job-retry": 0}}).start()
     n0, n1 = b.c.members

@@ -1,6 +1,7 @@
 /* See dates.h. */
 #include "worker/programs/backup/dates.h"
 
+#include <stdlib.h>
 #include <string.h>
 #include <sys/param.h>
 #include <time.h>
@@ -11,6 +12,8 @@
 
 #define STAMP	       "20000101-000000"
 #define UNUSUAL_FACTOR 3
+#define ZONE_STEP_S    900
+#define ZONE_MAX_S     (14 * 3600)
 
 static const json_t *entry(const struct repo *r, size_t index)
 {
@@ -60,9 +63,48 @@ bool dates_show_wrong_future(const struct repo *r)
 }
 
 /* A label ends with the local time at which its backup began, and a letter. */
+static const char *stamp_of(const char *label)
+{
+	return strchr(label, '_') != NULL ? strchr(label, '_') + 1 : label;
+}
+
+/* The offset from UTC in which the label was made, if this machine's time has not passed the label.
+ * A backup of a wrong clock is left to dates_list_future(). */
+static bool zone_ahead(const json_t *backup, int64_t *out_offset_s)
+{
+	time_t now = (time_t)(clock_wall_us() / 1000000);
+	int64_t start_s = json_path_int(backup, "timestamp.start");
+	struct tm named = { 0 }, local;
+	if (strptime(stamp_of(json_path_or_empty(backup, "label")), "%Y%m%d-%H%M%S", &named) ==
+			NULL ||
+		localtime_r(&now, &local) == NULL || backup_is_in_future(start_s))
+		return false;
+	int64_t named_s = timegm(&named);
+	int64_t shifted_s = named_s - start_s + ZONE_MAX_S + ZONE_STEP_S / 2;
+	*out_offset_s = shifted_s / ZONE_STEP_S * ZONE_STEP_S - ZONE_MAX_S;
+	return named_s >= now + local.tm_gmtoff && *out_offset_s > local.tm_gmtoff &&
+	       *out_offset_s <= ZONE_MAX_S;
+}
+
+void dates_follow_zone(const struct repo *r)
+{
+	for (size_t i = 0; i < repo_backup_count(r); i++) {
+		int64_t offset_s;
+		if (!zone_ahead(entry(r, i), &offset_s))
+			continue;
+		int minutes = abs((int)offset_s) / 60;
+		/* TZ counts westwards. */
+		struct path zone = path_of(
+			"LABEL%c%d:%02d", offset_s > 0 ? '-' : '+', minutes / 60, minutes % 60);
+		if (setenv("TZ", zone.s, 1) < 0)
+			fail("could not set TZ: %m");
+		tzset();
+	}
+}
+
 bool dates_label_is_in_future(const char *label)
 {
-	const char *own = strchr(label, '_') != NULL ? strchr(label, '_') + 1 : label;
+	const char *own = stamp_of(label);
 	time_t limit = (time_t)(clock_wall_us() / 1000000 + BACKUP_FUTURE_S);
 	char stamp[sizeof(STAMP) + 8] = "";
 	struct tm tm;

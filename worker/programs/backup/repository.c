@@ -7,6 +7,7 @@
 #include "common/config/sections/backup.h"
 #include "common/core/clock.h"
 #include "common/ext/json.h"
+#include "worker/programs/backup/dates.h"
 #include "worker/programs/backup/gate.h"
 
 #define HEX		  "0123456789ABCDEF"
@@ -200,6 +201,7 @@ bool repo_read(struct repo *r, const char *system_id, int major)
 		json_object_get(json_array_get(json_path(r->info, "repo"), 0), "status");
 	if (json_path_int(status, "code") == STATUS_OTHER)
 		fail("could not read the repository: %s", json_path_str(status, "message"));
+	dates_follow_zone(r);
 	find_system(r, system_id, major);
 	r->segment_size = segment_size(r);
 	return r->db_count > 0;
