@@ -83,8 +83,12 @@ def test_what_becomes_of_the_passphrase_is_said(work):
         first, second = machines
         second.join(first.init_cluster(*write_section(first, "/repository", PASSPHRASE)))
         wait_until(lambda: first.run("pgregentctl", "backup", "now").returncode == 0, 120, first.logged, every=1)
+        agent, written = second.agent, second.read("/etc/pgregent/pgregent.yml")
         assert "may still have the secrets of the backup repository" in first.ok("pgregent", "leave", "node2", "--force")
-        assert PASSPHRASE in second.read("/etc/pgregent/pgregent.yml")
+        assert agent.wait(60) == 0
+        assert PASSPHRASE in written and files_with_secrets(second) == []
+        assert second.read("/etc/pgregent/pgregent.yml").startswith(written.partition("\n# pgBackRest")[0])
+        assert "/var/lib/postgresql" in second.run("pgregent", "leave").stderr
 
         assert "cipher_pass HAS CHANGED" in first.ok("pgregent", "set", *write_section(first, "/repository", "mistyped"))
         wait_until(lambda: "backup.cipher_pass is wrong" in first.run("pgregentctl", "backup", "list").stderr, 60, first.logged, every=1)

@@ -460,7 +460,7 @@ static enum err_code need_disk(const struct raft_settings *s, struct err *err)
 static enum err_code delete_secrets(const struct node *n)
 {
 	struct err err = ERR_INIT;
-	if (secrets_delete(&n->set, n->run_dir, &err) != ERR_OK)
+	if (secrets_delete(&n->set, n->config, n->run_dir, &err) != ERR_OK)
 		log_error("could not delete the secrets of this removed node: %s", err.text);
 	return ERR_OK;
 }

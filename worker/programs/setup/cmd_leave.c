@@ -439,7 +439,7 @@ static enum err_code await_rotation(
 		       "If its agent was running, pgregent leave there lists them.\n");
 	if (json_path_text(s->tree, "backup.cipher_pass") != NULL ||
 		json_path_text(s->tree, "backup.s3.secret_key") != NULL)
-		printf("Its configuration file may still have the secrets of the backup repository. Erase that file, or change the keys.\n");
+		printf("If that node was down, or you wrote its section backup yourself, its configuration file may still have the secrets of the backup repository. Erase that file, or change the keys.\n");
 	return ERR_OK;
 }
 
@@ -459,7 +459,8 @@ static enum err_code leave_here(struct setup *s, const char *name, struct err *e
 	char run_dir[LIMIT_PATH];
 	bool named =
 		str_format(run_dir, sizeof(run_dir), "/run/pgregent/%s.%s", s->node.scope, name);
-	enum err_code deleted = secrets_delete(&s->node.set, named ? run_dir : NULL, err);
+	enum err_code deleted =
+		secrets_delete(&s->node.set, s->config, named ? run_dir : NULL, err);
 	if (deleted != ERR_OK)
 		return err_wrap(err, "this node has left the cluster, but still has secrets");
 	if (service_disable(s, err) != ERR_OK)

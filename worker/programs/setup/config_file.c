@@ -9,6 +9,7 @@
 #include "common/core/file.h"
 #include "common/ext/yaml.h"
 #include "common/model/defaults.h"
+#include "worker/programs/etcd/managed/secrets.h"
 #include "worker/programs/setup/setup.h"
 
 #define COMMENT_COLUMN 52
@@ -157,7 +158,7 @@ static void write_backup(const struct setup *s, struct buf *out)
 	if (s->backup == NULL)
 		return;
 	json_auto_t *tree = json_pack("{s:O}", "backup", s->backup);
-	buf_adds(out, "\n# pgBackRest; keep this section the same on all nodes.\n");
+	buf_adds(out, SHARED_BACKUP_HEAD);
 	out->failed |= tree == NULL || !yaml_write(tree, out);
 }
 

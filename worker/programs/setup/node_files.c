@@ -228,7 +228,8 @@ enum err_code node_files_open(struct setup *s, struct err *err)
 	snprintf(s->state_dir, sizeof(s->state_dir), "%s", set->base);
 	if (private_exists(set->base, LEFT_FILE)) {
 		/* Its leave may have been killed before that. A store that runs does it itself. */
-		enum err_code rc = node_store_pid(s) == 0 ? secrets_delete(set, NULL, err) : ERR_OK;
+		enum err_code rc =
+			node_store_pid(s) == 0 ? secrets_delete(set, s->config, NULL, err) : ERR_OK;
 		if (rc != ERR_OK)
 			return err_wrap(
 				err, "this node has left its cluster, but still has secrets");

@@ -3,12 +3,20 @@
 
 #include <dirent.h>
 #include <errno.h>
+#include <fcntl.h>
 #include <fnmatch.h>
 #include <ftw.h>
 #include <stdio.h>
+#include <string.h>
+#include <unistd.h>
 
+#include "common/config/show.h"
+#include "common/core/file.h"
 #include "common/core/str.h"
+#include "common/ext/json.h"
+#include "common/ext/yaml.h"
 #include "worker/programs/etcd/managed/authorities.h"
+#include "worker/programs/etcd/managed/private_files.h"
 
 #define OPEN_DIRECTORIES_MAX 16
 
@@ -53,11 +61,55 @@ static void delete_matching(const char *dir, const char *const patterns[], struc
 	closedir(entries);
 }
 
-enum err_code secrets_delete(const struct raft_settings *s, const char *run_dir, struct err *err)
+/* Turns each line of the section backup into a comment of the same length. False: the section is
+ * not that of init or join, so it may be the only copy of a passphrase. */
+static bool blank_section(char *text)
+{
+	char *at = strstr(text, SHARED_BACKUP_HEAD "backup:");
+	if (at == NULL)
+		return false;
+	at += strlen(SHARED_BACKUP_HEAD);
+	do {
+		size_t len = strcspn(at, "\n");
+		memset(at, '#', len);
+		at += len + (at[len] == '\n');
+	} while (*at == ' ' || (*at == '\n' && at[strspn(at, "\n")] == ' '));
+	return true;
+}
+
+/* The agent's user owns the file but not its directory, so the file is overwritten in place. A
+ * failure is left in err. */
+static void delete_section(const char *config, struct err *err)
+{
+	struct err unread = ERR_INIT;
+	AUTO(buf) text = BUF_INIT(PRIVATE_FILE_MAX);
+	bool absolute = config != NULL && config[0] == '/';
+	if (config == NULL ||
+		private_read(absolute ? "" : ".", config + absolute, &text, &unread) != ERR_OK ||
+		text.len == 0)
+		return;
+	json_auto_t *expected = yaml_read(text.data, text.len, &unread);
+	const json_t *section = json_object_get(expected, "backup");
+	json_auto_t *shown = section != NULL ? show_without_secrets(section) : NULL;
+	if (section == NULL || json_equal(section, shown) || !blank_section(text.data))
+		return;
+	json_object_del(expected, "backup");
+	json_auto_t *left = yaml_read(text.data, text.len, &unread);
+	if (!json_equal(left, expected))
+		return;
+	AUTO_FD fd = open(config, O_WRONLY | O_CLOEXEC);
+	if (fd < 0 || !file_write_all(fd, text.data, text.len) || fsync(fd) < 0)
+		(void)err_set(
+			err, ERR_SYS, errno, "could not delete the section backup of %s", config);
+}
+
+enum err_code secrets_delete(
+	const struct raft_settings *s, const char *config, const char *run_dir, struct err *err)
 {
 	struct err failure = ERR_INIT;
 	char path[LIMIT_PATH];
 	authorities_remove_keys(s);
+	delete_section(config, &failure);
 	delete_matching(s->base, in_state_dir, &failure);
 	/* The node may have had other addresses, and etcd's directory is named after the address.
 	 */
