@@ -16,6 +16,9 @@ upgrade_agents() {
 	# An agent that was started before this socket existed has not pulled it in.
 	if [ -d /run/systemd/system ]; then
 		systemctl start pgregent-journal.socket || true
+		# A witness has no agent to upgrade, and a restart takes its vote away for a moment.
+		! systemctl --quiet is-active pgregent-witness.service ||
+			echo "pgregent: the witness goes on with the program from before; run 'systemctl restart pgregent-witness' while all other nodes run." >&2
 	fi
 }
 

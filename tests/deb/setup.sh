@@ -19,6 +19,7 @@ check "join --witness does not start its unit" is_service pgregent-witness
 check "not all nodes vote when join returns" [ "$(pgregent nodes | grep -c ' yes ')" -eq 3 ]
 check "the second node does not stream" within_s 60 streams
 check "the token is in the journal" eval "! journalctl -q --no-pager | grep -q $token"
+check "an upgrade does not say that the witness needs a restart" eval 'dpkg -i /debs/newer.deb 2>&1 | grep "systemctl restart pgregent-witness"'
 check "leave fails" pgregent leave --force --config /etc/pgregent/second.yml
 check "leave does not stop the unit" eval '! systemctl is-active --quiet pgregent@second && ! systemctl is-enabled --quiet pgregent@second'
 finish
