@@ -169,6 +169,36 @@ def test_removed_nodes_with_the_old_majority_stop(work, count):
         assert insert([last], 4)
 
 
+def test_a_node_that_has_missed_a_switchover_is_not_recovered(work):
+    """Its etcd names the former leader, so the last leader's commits would count as written by hand."""
+    with machines_on_bridge(work, 4) as machines:
+        first, second, last, stale = machines
+        token = first.init_cluster()
+        wait_cluster([first])
+        first.ok("pgregentctl", "edit-config", "--force", "-s", "ttl=30", "-s", "retry_timeout=10", "-s", "fast_failover=null")
+        for m in machines[1:]:
+            m.join(token)
+        assert wait_cluster(machines, "Quorum Standby", 180) is first
+        wait_voters(first, machines)
+        create_application(first)
+        stale.power_off()
+        wait_until(lambda: first.run("pgregentctl", "switchover", "--candidate", last.name, "--force") and insert([last], 1), 120,
+                   "the third node leads", every=1)
+        for m in (first, second, last):
+            m.power_off()
+        for m in (last, stale):
+            seen = len(m.logged())
+            m.reboot()
+            wait_until(lambda: "raft: etcd 3" in m.logged()[seen:], 60, "its etcd has started", every=0.3)
+        done = stale.run("pgregent", "--recover-store", CONFIG)
+        assert done.returncode == 1 and f"the etcd at {last.address}:2222 has later data" in done.stderr, done
+        assert not stale.registry().get("recovered")
+        last.ok("pgregent", "--recover-store", CONFIG)
+        wait_until(lambda: insert([last], 2), 120, "the last leader leads again", every=0.5)
+        assert last.sql("SELECT sum(n) FROM t") == "3"
+        wait_until(lambda: last.members().get(stale.name, ("", ""))[1] == "streaming", 120, "the other node follows", every=0.5)
+
+
 def test_recovery_on_the_second_node(work):
     """The first of two nodes is lost, and with it the only vote. It returns after the second has taken over."""
     with machines_on_bridge(work, 2) as (first, second):

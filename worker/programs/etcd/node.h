@@ -67,6 +67,7 @@ struct node {
 	bool left;			/* this node has left a managed cluster */
 	bool may_recover;		/* no partner stands against the present request */
 	bool alone;			/* the recovery has begun */
+	int64_t compare_until_ms;  /* the request waits for this node's etcd; 0 = it does not */
 	int64_t snapshot_until_ms; /* the recovery waits for a Raft snapshot; 0 = it does not */
 	int64_t care_ms, upkeep_ms, apart_ms, aside_ms, full_ms; /* when they are due */
 	unsigned aside_turn; /* which partner is to lead the store next */
@@ -76,6 +77,7 @@ struct node {
 struct ask {
 	char url[LIMIT_URL + 64];
 	const char *body;	 /* NULL: GET */
+	bool get;		 /* GET, although there is a body */
 	const char *unix_socket; /* NULL: TCP */
 	long status;		 /* 0 = no answer, why says more */
 	char why[200];

@@ -42,9 +42,10 @@ void ask_all(struct node *n, struct ask *list, unsigned count, int64_t timeout_m
 	 * before. */
 	for (unsigned i = 0; i < count; i++) {
 		struct ask *a = &list[i];
+		bool post = a->body != NULL && !a->get;
 		/* Whoever has a certificate of this authority has the password: its name tells
 		 * nothing more, and a partner may be known by another one here. */
-		struct http_request req = { .method = a->body != NULL ? "POST" : "GET",
+		struct http_request req = { .method = post ? "POST" : "GET",
 			.url = a->url,
 			.body = a->body,
 			.body_len = a->body != NULL ? strlen(a->body) : 0,
@@ -55,7 +56,7 @@ void ask_all(struct node *n, struct ask *list, unsigned count, int64_t timeout_m
 				.verify = HTTP_VERIFY_CHAIN },
 			.deadline_ms = clock_boot_ms() + timeout_ms,
 			.connect_ms = timeout_ms,
-			.fresh = a->body == NULL || a->unix_socket != NULL,
+			.fresh = !post || a->unix_socket != NULL,
 			.unix_socket = a->unix_socket,
 			.reply_max = ANSWER_MAX };
 		a->call = http_send(n->http, &req, on_answer, NULL, a);
