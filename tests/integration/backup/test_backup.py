@@ -171,6 +171,38 @@ def test_a_repository_that_hangs_does_not_keep_a_standby_from_streaming(backups)
     b.release("all")
 
 
+def test_a_repository_that_hangs_does_not_hold_crash_recovery(backups):
+    b = backups(n=1, holds=True).start()
+    n0, = b.c.members
+    b.back_up()
+    b.hold("pgbackrest-archive-push")
+    b.insert(1)
+    (segment,), = n0.sql("SELECT pg_walfile_name(pg_switch_wal())")
+    b.wait_held("pgbackrest-archive-push")
+    kill_node(n0)
+    b.c.store.delete("leader")
+    n0.start()
+    b.wait_rows([1])
+    assert "before it can be lost" in n0.proc.text()
+    b.release("pgbackrest-archive-push")
+    wait_until(lambda: glob.glob(f"{b.section['repository']}/archive/**/{segment}-*", recursive=True), BOUND, "the segment is archived", 0.5)
+
+
+def test_a_leader_in_an_earlier_time_zone_takes_backups(backups, monkeypatch):
+    monkeypatch.setenv("TZ", "EAST-5:30")
+    b = backups(n=1).start()
+    n0, = b.c.members
+    b.back_up()
+    stop(n0)
+    monkeypatch.setenv("TZ", "WEST+8")
+    n0.start()
+    wait_until(lambda: n0.is_primary() and labels(b), BOUND, "n0 leads again", 0.5)
+    first = labels(b)
+    b.back_up("--type", "full")
+    b.back_up("--type", "incr")
+    assert labels(b)[:-2] == first and not os.path.exists(b.section["repository"] + "/pgregent-foreign")
+
+
 def test_verify_and_clones(backups, work):
     b = backups(section={"options": {"job-retry": 0}}).start()
     n0, n1 = b.c.members
