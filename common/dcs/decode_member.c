@@ -115,6 +115,11 @@ static void decode_member_modes(struct member *m, const json_t *v)
 						    : RETURNING_NO;
 	str_copy_or_empty(
 		m->streamed_from, sizeof(m->streamed_from), json_path_str(v, "streamed_from"));
+	const char *part = json_path_str(v, "forgotten_sync");
+	m->forgotten.timeline = json_path_int(v, "forgotten_timeline");
+	m->forgotten.sync = str_eq(part, "leader")    ? FORGOTTEN_LEADER
+			    : str_eq(part, "standby") ? FORGOTTEN_STANDBY
+						      : FORGOTTEN_NONE;
 }
 
 /* Between two attempts to start, the state is "stopped" or "starting", and only the conditions show

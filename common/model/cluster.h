@@ -38,6 +38,16 @@ struct stray_timeline {
  * leader (X290, X291). */
 enum returning { RETURNING_NO = 0, RETURNING_FROM_STOP, RETURNING_FROM_CRASH };
 
+/* What a member has read in the DCS that a restore or a wipe has since removed from it (X360). */
+struct forgotten {
+	int64_t timeline; /* this member is on it, and a leader had recorded it; 0 = none */
+	enum {
+		FORGOTTEN_NONE = 0,
+		FORGOTTEN_LEADER,
+		FORGOTTEN_STANDBY
+	} sync; /* its part in /sync */
+};
+
 struct member {
 	char name[LIMIT_NAME];
 	char conn_url[LIMIT_URL], api_url[LIMIT_URL]; /* "" = none */
@@ -57,6 +67,7 @@ struct member {
 	 * PostgreSQL is down for that reason. */
 	bool knows_stop, stopped;
 	enum returning returning;
+	struct forgotten forgotten;
 	char streamed_from[LIMIT_NAME]; /* the last leader whose WAL its running standby received */
 	bool is_pgregent;		/* the field "pgregent" is there: low ttl allowed */
 	bool is_patroni; /* looks like a running Patroni: it has an address, and no such field */

@@ -77,6 +77,8 @@ struct ha_seen_memory {
 		int64_t version;      /* of the key as last read; 0 = it did not exist */
 		int64_t went_back_ms; /* since when the DCS has an earlier /sync; 0 = it has not */
 	} sync;
+	int64_t recorded_timeline; /* this member's latest one that the DCS has known (X360) */
+	struct forgotten forgotten;
 };
 
 /* This member's own progress in the WAL. */
@@ -108,6 +110,10 @@ struct ha_leader_memory {
 	/* This member won its leader key in a leader race, or ran a primary while holding it
 	 * (X18). */
 	bool lock_won;
+	int64_t lease_until_ms; /* of the last lease that the DCS has confirmed; 0 = it has ended */
+	/* A lease has ended since then, and the other members were not polled yet (X361). */
+	bool lapsed;
+	int64_t lapse_polled_ms; /* when the first of those polls began; 0 = none has */
 	/* When this member gave up the leader key. It skips leader races for one ttl after that
 	 * (D1). */
 	int64_t released_ms;

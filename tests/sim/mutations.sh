@@ -149,6 +149,7 @@ race: lag bars a standby with every commit (X300) | common/model/may_lead.c | re
 race: a promotion beside a primary of maintenance mode (X340) | worker/ha/election/race.c | if (!streams_from_the_leader(s, m)) | if (true)
 race: the LSN of a failsafe request is forgotten (S14) | worker/ha/eligibility/own_data.c | s->v->failsafe_lsn > last | false
 race: a lost /sync makes the race asynchronous (D10) | worker/ha/eligibility/peers.c | if (!lost_sync_key_allows(s)) | if (false)
+race: what the DCS has forgotten is ignored (X360) | worker/ha/election/race.c | && forgotten_allows(s); | ; | worker/ha/election/race.c | if (forgotten_wal_is_needed(s, p) | if (false
 race: a /sync from a backup is trusted (D10) | worker/ha/decide.c | return seen->sync.went_back_ms != 0; | seen->sync.went_back_ms = 0; return false;
 forecast: every member seems to respond (X301) | worker/ha/forecast.c | if (p.answered && p.in_recovery && p.position > 0 && p.timeline == w->sql.timeline) | p.timeline = w->sql.timeline; if ((p.answered = p.in_recovery = true))
 forecast: nobody holds the others back (X301) | worker/ha/forecast.c | return !behind && !passes && | return false && !behind && !passes &&

@@ -125,6 +125,7 @@ static bool stage_poll(struct step *s)
 	case POLL_OUTAGE_FAILOVER: return outage_failover_polled(s, successor_exists(s, false));
 	case POLL_BUSY_FAILOVER: return failover_interrupt_polled(s, successor_exists(s, false));
 	case POLL_UNFIT: return unfit_polled(s, successor_exists(s, false));
+	case POLL_LAPSED: return leader_lapse_polled(s);
 	case POLL_HUNG: return hung_polled(s, successor_exists(s, false));
 	}
 	return cycle_again(s);
@@ -323,6 +324,10 @@ static void (*const memory_updates[])(struct step *) = {
 	worker_life_remember,
 	/* After worker_life_remember, because its wait is a multiple of the longest ttl. */
 	failsafe_remember,
+	/* After sync_key_remember and task_ended, for the lost /sync and for divergence. */
+	forgotten_remember,
+	/* After cluster_remember, which knows whether the leader key was won. */
+	lapse_remember,
 };
 
 static void set_verdict(struct step *s)

@@ -140,6 +140,7 @@ static uint64_t hash_parts(const struct member *m)
 	       ((uint64_t)m->collation_differs << 49) + ((uint64_t)m->service << 50) +
 	       ((uint64_t)m->cannot_reach[0] << 52) + ((uint64_t)m->returning << 44) +
 	       ((uint64_t)m->stopped << 43) + ((uint64_t)m->streamed_from[0] << 35) +
+	       ((uint64_t)m->forgotten.timeline << 14) + ((uint64_t)m->forgotten.sync << 12) +
 	       ((uint64_t)m->checksum_failures << 61) + forecast_hash(&m->forecast) +
 	       (uint64_t)(m->restore_id * RESTORE_PART_COUNT + m->restore_part) * 1000003 +
 	       (uint64_t)(m->pg_upgrade_id * PGU_PART_COUNT + m->pg_upgrade_part);
@@ -173,6 +174,7 @@ static void describe_member(struct sim *s, int node, struct member *m)
 	m->vip_offer = w->vip.lease.offer;
 	m->returning = w->memory.timeline.returning;
 	m->stopped = w->memory.stop.done;
+	m->forgotten = w->memory.seen.forgotten;
 	memcpy(m->streamed_from, w->memory.timeline.streamed_from, LIMIT_NAME);
 	m->pause = v.set->pause;
 	m->checkpoint_pending = v.lock == LOCK_HELD && w->memory.rewind.state != REWIND_CHECKPOINT;

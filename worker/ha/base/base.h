@@ -89,6 +89,7 @@ enum poll_use {
 	POLL_OUTAGE,	       /* the leader accepts no commits (X95, X98) */
 	POLL_OUTAGE_FAILOVER,  /* a manual failover while no clean stop is possible */
 	POLL_BUSY_FAILOVER,    /* a manual failover while the leader runs a task */
+	POLL_LAPSED,	       /* the leader key has outlived its lease (X361) */
 };
 
 enum act_why { ACT_HAD_LOCK = 0, ACT_ACQUIRED };

@@ -131,6 +131,7 @@ void old_data_forget(struct step *s)
 {
 	struct ha_memory *m = s->m;
 	m->wal = (struct ha_wal_memory){ .timeline = 0 };
+	m->seen.recorded_timeline = 0;
 	m->rewind = (struct ha_rewind_memory){ .state = REWIND_INITIAL };
 	m->demote = (struct ha_demote_memory){ .ended_ms = 0 };
 	m->timeline.diverged = m->timeline.told = false;

@@ -40,11 +40,11 @@ static bool known_later(const struct step *s, const char *name)
 
 /* A /sync from a backup still limits who may lead, but does not prove who has every commit. So the
  * responses are judged as if the DCS had lost that key (D10, S4, S5). */
-static bool peers_allow(const struct step *s)
+static bool peers_allow(struct step *s)
 {
 	struct step judged = *s;
 	judged.sync_active = s->sync_active && s->m->seen.sync.went_back_ms == 0;
-	return race_peers_allow(&judged, s->m->seen.leader);
+	return race_peers_allow(&judged, s->m->seen.leader) && forgotten_allows(s);
 }
 
 /* Polls the members that are in the DCS, in /failsafe, or were seen earlier (D11). */
@@ -56,8 +56,9 @@ static enum may ask_all_known(struct step *s)
 	poll_begin(s, POLL_RACE, &a);
 	for (unsigned i = 0; i < c->member_count; i++) {
 		const struct member *p = &c->members[i];
-		if (race_polls_member(s, p->name, p->api_url, p->tags.nofailover) &&
-			(!s->sync_active || cluster_sync_matches(c, p->name)))
+		if (forgotten_wal_is_needed(s, p) ||
+			(race_polls_member(s, p->name, p->api_url, p->tags.nofailover) &&
+				(!s->sync_active || cluster_sync_matches(c, p->name))))
 			plan_name(s, a, p->name);
 	}
 	for (unsigned i = 0; failsafe && i < c->failsafe_count; i++) {

@@ -35,6 +35,7 @@ bool stray_timeline_is_possible(
 bool stray_timeline_is_certain(const struct step *s); /* and this member has seen the promotion */
 void stray_timeline_remember(struct step *s);
 /* The peer as it was at its promotion by hand, if this member has more WAL. Otherwise unchanged. */
+int64_t timeline_last_recorded(const struct cluster *c);
 struct ha_peer stray_timeline_undone(const struct step *s, const struct ha_peer *p);
 
 /* peers.c */
@@ -43,8 +44,20 @@ bool race_peer_barred(const struct step *s, const struct ha_peer *p);
 const char *race_barred_text(const struct step *s, const struct ha_peer *p);
 /* Whether a member with less WAL than this standby would leave the leader key to it. */
 bool race_yields_to(const struct step *s, const struct ha_peer *p);
+bool race_has_wal_of(const struct step *s, const char *name);
 bool race_peers_allow(struct step *s, const char *former);
 void race_tell_who_was_first(struct step *s);
+
+/* restored_dcs.c */
+void forgotten_remember(struct step *s);
+/* A member on a later timeline that the DCS has forgotten, or NULL. */
+const struct member *forgotten_timeline_after(const struct cluster *c, int64_t timeline);
+bool forgotten_wal_is_needed(const struct step *s, const struct member *m);
+bool forgotten_allows(struct step *s);
+void lapse_remember(struct step *s);
+bool lapse_polls(struct step *s);
+const char *lapse_successor(const struct step *s); /* who has led since; NULL = none is known */
+bool lapse_waits(struct step *s);
 
 /* successors.c */
 void poll_begin(struct step *s, enum poll_use use, struct ha_action **out);

@@ -36,6 +36,8 @@ bool race_peer_barred(const struct step *s, const struct ha_peer *p)
 		return true;
 	if (race_peer_obstacles(s, p) & LEAD_COLLATION)
 		return true;
+	if (p->timeline > 0 && forgotten_timeline_after(s->c, p->timeline) != NULL)
+		return true;
 	if (!history_applies(s) || p->timeline <= 0 || p->timeline >= cluster_timeline(s->c))
 		return false;
 	return s->set->check_timeline || past_the_end(s, p->timeline, p->position);
@@ -201,7 +203,7 @@ bool race_yields_to(const struct step *s, const struct ha_peer *p)
 }
 
 /* Whether the named member is this one, or has responded with no WAL that this one lacks. */
-static bool has_wal_of(const struct step *s, const char *name)
+bool race_has_wal_of(const struct step *s, const char *name)
 {
 	for (unsigned i = 0; i < s->peer_count; i++) {
 		const struct ha_peer *p = &s->v->peers[i];
@@ -218,10 +220,10 @@ static bool lost_sync_key_allows(struct step *s)
 {
 	const struct ha_seen_memory *seen = &s->m->seen;
 	int votes = 0;
-	if (s->sync_active || seen->sync.leader[0] == '\0' || has_wal_of(s, seen->sync.leader))
+	if (s->sync_active || seen->sync.leader[0] == '\0' || race_has_wal_of(s, seen->sync.leader))
 		return true;
 	for (unsigned i = 0; i < seen->sync.voter_count; i++)
-		votes += has_wal_of(s, seen->sync.voters[i]);
+		votes += race_has_wal_of(s, seen->sync.voters[i]);
 	if (votes > seen->sync.quorum)
 		return true;
 	plan_note(s, HA_LOG_WARNING,
@@ -239,7 +241,7 @@ static bool older_data_allows(struct step *s)
 	if (c->sync_voter_count == 0 || !lost_own_wal(s, s->v->name, my_position(s)))
 		return true;
 	for (unsigned i = 0; i < c->sync_voter_count; i++)
-		votes += has_wal_of(s, c->sync_voters[i]);
+		votes += race_has_wal_of(s, c->sync_voters[i]);
 	if (votes > c->sync_quorum)
 		return true;
 	plan_note(s, HA_LOG_WARNING,

@@ -10,7 +10,7 @@
 #include "worker/ha/eligibility/eligibility.h"
 
 /* The highest timeline ID that a leader has recorded or reserved. */
-static int64_t last_recorded(const struct cluster *c)
+int64_t timeline_last_recorded(const struct cluster *c)
 {
 	int64_t known = cluster_timeline(c) > 1 ? cluster_timeline(c) : 1;
 	return c->status_timeline > known ? c->status_timeline : known;
@@ -18,7 +18,8 @@ static int64_t last_recorded(const struct cluster *c)
 
 bool stray_timeline_is_possible(const struct step *s)
 {
-	return s->sync_active && history_applies(s) && my_timeline(s) > last_recorded(s->c) &&
+	return s->sync_active && history_applies(s) &&
+	       my_timeline(s) > timeline_last_recorded(s->c) &&
 	       !str_eq(s->c->sync_leader, s->v->name);
 }
 
@@ -33,7 +34,7 @@ static void note_switch_point(struct step *s)
 	struct stray_timeline *stray = &s->m->stray.seen;
 	for (unsigned i = 0; v->local_history_tli == stray->timeline && i < v->local_history_count;
 		i++) {
-		if (v->local_history[i].timeline <= last_recorded(s->c)) {
+		if (v->local_history[i].timeline <= timeline_last_recorded(s->c)) {
 			stray->parent = v->local_history[i].timeline;
 			stray->lsn = v->local_history[i].lsn;
 		}
@@ -49,8 +50,9 @@ static bool another_member_leads_on(const struct step *s, int64_t timeline)
 	bool began_it = c->history_count > 0 &&
 			str_eq(c->history[c->history_count - 1].new_leader, s->v->name);
 	/* The replicas of a major upgrade get the leader's pg_control. */
-	return history_applies(s) && timeline == last_recorded(c) && !began_it && led[0] != '\0' &&
-	       !str_eq(led, s->v->name) && (upgrade == NULL || pgu_ended(upgrade));
+	return history_applies(s) && timeline == timeline_last_recorded(c) && !began_it &&
+	       led[0] != '\0' && !str_eq(led, s->v->name) &&
+	       (upgrade == NULL || pgu_ended(upgrade));
 }
 
 /* Somebody has started this server without standby.signal, for example in single-user mode. Its own
@@ -135,7 +137,7 @@ void stray_timeline_remember(struct step *s)
 	recall_promotion(s);
 	/* A lower timeline alone proves no rewind: a restarted standby replays it again. */
 	bool rewound = sql->valid && sql->receiver_streaming && sql->timeline != m->seen.timeline;
-	if (s->has_lock || rewound || m->seen.timeline <= last_recorded(s->c))
+	if (s->has_lock || rewound || m->seen.timeline <= timeline_last_recorded(s->c))
 		m->seen = (struct stray_timeline){ 0 };
 	if (s->has_lock)
 		m->standby_generation = 0;
@@ -154,7 +156,7 @@ struct ha_peer stray_timeline_undone(const struct step *s, const struct ha_peer 
 	const struct member *key = cluster_member_peek(s->c, p->name);
 	struct ha_peer before = *p;
 	if (s->quorum_active && key != NULL && key->stray.timeline == p->timeline &&
-		p->timeline > last_recorded(s->c) && key->stray.parent == my_timeline(s) &&
+		p->timeline > timeline_last_recorded(s->c) && key->stray.parent == my_timeline(s) &&
 		key->stray.lsn != 0 && key->stray.lsn < my_position(s)) {
 		before.timeline = key->stray.parent;
 		before.position = key->stray.lsn;

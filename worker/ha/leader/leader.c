@@ -300,6 +300,8 @@ static bool act_armed(struct step *s, enum act_why why)
 		return plan_done(s, RULE_X10, "not promoting while PostgreSQL does not answer");
 	if (site_superseded(s))
 		return release_key_superseded(s);
+	if (lapse_polls(s))
+		return true;
 	/* In maintenance mode no later HA cycle would promote (E1), and the leader race has asked.
 	 */
 	if (!s->paused && site_awaited(s))
@@ -311,6 +313,21 @@ static bool act_armed(struct step *s, enum act_why why)
 	if (race_diverged(s))
 		return release_key_diverged(s);
 	return sync_prepromote(s) || promote_now(s);
+}
+
+/* This member then stays out of the leader race, until the others have written their keys (X360).
+ */
+bool leader_lapse_polled(struct step *s)
+{
+	if (!s->has_lock || s->primary || s->v->task != TASK_NONE || !s->v->sql->valid)
+		return cycle_again(s);
+	const char *successor = lapse_successor(s);
+	if (successor == NULL)
+		return lapse_waits(s) || cycle_again(s);
+	plan_note(s, HA_LOG_WARNING, "%s is a primary, or on a later timeline", successor);
+	race_stay_out(s, true);
+	return release_key(s, RULE_X361,
+		"releasing the leader key instead of promoting: another member has led since this member's lease ended");
 }
 
 void promotion_ended(struct step *s, enum ha_task_result result)

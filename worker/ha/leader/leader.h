@@ -13,6 +13,7 @@
 #pragma once
 #include "worker/ha/base/base.h"
 
+bool leader_lapse_polled(struct step *s);
 bool leader_switchover_polled(struct step *s, bool possible);
 bool rule_leader_exists(struct step *s);
 bool leave_upstream(struct step *s);
