@@ -43,7 +43,9 @@ void lookup_make_role(const struct pooler_settings *set, struct buf *block)
 		" EXECUTE format('CREATE ROLE %I NOLOGIN', r); END IF; END");
 }
 
-/* The role's own search_path takes precedence over one that the owner of a database sets. */
+/* The role's own search_path takes precedence over one that the owner of a database sets. A
+ * login trigger could fail for this role, or run an owner's code in the session that sees the
+ * passwords. */
 void lookup_enable_role(const struct pooler_settings *set, struct buf *block)
 {
 	declare_role(set, block);
@@ -51,6 +53,8 @@ void lookup_enable_role(const struct pooler_settings *set, struct buf *block)
 		"BEGIN EXECUTE format('ALTER ROLE %I SET search_path = pg_catalog', r);"
 		" EXECUTE format('ALTER ROLE %I SET default_transaction_isolation = %L', r, 'read committed');"
 		" EXECUTE format('ALTER ROLE %I SET pg_stat_statements.track = none', r);"
+		" IF current_setting('server_version_num')::int >= 170000 THEN"
+		" EXECUTE format('ALTER ROLE %I SET event_triggers = off', r); END IF;"
 		" IF (SELECT rolconnlimit = 0 FROM pg_roles WHERE rolname = r) THEN"
 		" EXECUTE format('ALTER ROLE %I CONNECTION LIMIT -1', r); END IF;"
 		" IF (SELECT rolvaliduntil <= now() FROM pg_roles WHERE rolname = r) THEN"

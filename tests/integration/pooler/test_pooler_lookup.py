@@ -8,7 +8,7 @@ import pytest
 from features import poolers
 from features.poolers import BOUND, ask, ask_once, connect, refusal
 from members.released import Released, require_release
-from basics.util import pg_bin, wait_until
+from basics.util import ROOT, pg_bin, wait_until
 
 ROLE = {"user": "pgregent_pooler", "password": poolers.ROLE_PASSWORD}
 HASHES = "SELECT * FROM pg_pgregent.pooler_logins"
@@ -42,6 +42,17 @@ def client(program, member, *args, **options):
 
 def wait_login(member, **words):
     wait_until(lambda: refusal(member.write_port, **words) is None, BOUND, lambda: refusal(member.write_port, **words), 0.2)
+
+
+def test_no_login_trigger_fires_for_the_lookup(build, monkeypatch):
+    monkeypatch.setenv("PGREGENT_PG_BIN", ROOT + "/build/debs/pg17/usr/lib/postgresql/17/bin")
+    member = build().members[0]
+    member.sql("CREATE DATABASE shop")
+    ask_once(member.pg, """CREATE TABLE logins (who name); GRANT INSERT ON logins TO app;
+        CREATE FUNCTION audit() RETURNS event_trigger LANGUAGE plpgsql AS 'BEGIN INSERT INTO public.logins VALUES (session_user); END';
+        CREATE EVENT TRIGGER audit ON login EXECUTE FUNCTION audit()""", user="postgres", dbname="shop")
+    wait_login(member, dbname="shop")
+    assert ask_once(member.pg, "SELECT DISTINCT who FROM logins ORDER BY 1", user="postgres", dbname="shop") == [("app",), ("postgres",)]
 
 
 @pytest.mark.parametrize("section", [{}, {"program": poolers.NEWEST}], ids=["debian", "newest"])
