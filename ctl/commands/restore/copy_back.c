@@ -46,6 +46,22 @@ static const char patterns_sql[] =
 	" SELECT format('--table=\"%s\".\"%s\"', replace(nspname, '\"', '\"\"'),"
 	" replace(relname, '\"', '\"\"')) FROM tree JOIN pg_class c USING (oid)"
 	" JOIN pg_namespace n ON n.oid = relnamespace";
+/* What the load would give to a role that did not have it. The owner of a partition has its code
+ * run with the rights of the table's owner. A publication forgets the exception for a dropped
+ * table, and would send all its rows. The column prexcept exists from PostgreSQL 19 on. */
+static const char exposed_sql[] =
+	"WITH RECURSIVE tree (oid) AS (SELECT $1::oid UNION SELECT inhrelid FROM tree"
+	" JOIN pg_inherits ON inhparent = tree.oid"
+	" JOIN pg_class c ON c.oid = inhrelid AND relispartition)"
+	" SELECT format('The partition %s belongs to %s, whose code could run with the rights of %s',"
+	" c.oid::regclass, c.relowner::regrole, t.relowner::regrole),"
+	" format('ALTER TABLE %s OWNER TO %s, if you trust its constraints and indexes',"
+	" c.oid::regclass, t.relowner::regrole) FROM tree JOIN pg_class c USING (oid), pg_class t"
+	" WHERE t.oid = $1::oid AND NOT pg_has_role(c.relowner, t.relowner, 'MEMBER')"
+	" UNION ALL SELECT format('The publication %I excludes %s, but would send all its rows once it is"
+	" created again', pubname, prrelid::regclass), format('DROP PUBLICATION %I, if its consumers"
+	" may get those rows', pubname) FROM tree JOIN pg_publication_rel r ON prrelid = tree.oid"
+	" JOIN pg_publication p ON p.oid = prpubid WHERE (to_jsonb(r)->>'prexcept')::bool LIMIT 1";
 /* What DROP TABLE removes without an error, and a dump of the table does not have. The applications
  * notice none of it. A publication of all tables or of a schema takes the table by itself. */
 static const char left_out_sql[] =
@@ -133,6 +149,21 @@ static void check_keeper(const struct run *r)
 		     "Run CREATE TABLE old_rows AS TABLE %s in the copy, and copy old_rows back. Then create the table as you first did, and insert those rows",
 			shown(PQgetvalue(keeper, 0, 0), &extension), shown(r->name, &name));
 	PQclear(keeper);
+}
+
+static void check_exposure(const struct run *r)
+{
+	AUTO(buf) cause = BUF_INIT(MESSAGES_BYTES);
+	AUTO(buf) statement = BUF_INIT(MESSAGES_BYTES);
+	PGresult *found = copy_login_query(r->copy.admin, exposed_sql, PQgetvalue(r->table, 0, 0),
+		"look up the partitions and publications");
+	if (PQntuples(found) > 0)
+		fail("%s. Nothing was changed.\n"
+		     "To copy it back anyway, open the copy with pgregentctl psql --copy -- -U %s, and run there: %s",
+			shown(PQgetvalue(found, 0, 0), &cause),
+			member_str(r->copy.document, COPY_USER),
+			shown(PQgetvalue(found, 0, 1), &statement));
+	PQclear(found);
 }
 
 /* The owner of a database can replace the functions and types that another role's table uses. */
@@ -348,6 +379,7 @@ void restore_copy_back(struct ctl *c, const struct args *a, struct view *v)
 	root_forget_environment();
 	find_table(&r, args_value(a, "copy-back"));
 	check_keeper(&r);
+	check_exposure(&r);
 	PGresult *patterns = copy_login_query(
 		r.copy.admin, patterns_sql, PQgetvalue(r.table, 0, 0), "list the partitions");
 	PGresult *left_out = copy_login_query(r.copy.admin, left_out_sql, PQgetvalue(r.table, 0, 0),

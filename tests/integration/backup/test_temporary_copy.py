@@ -170,6 +170,26 @@ def test_copy_back_gives_no_role_more_than_it_had(backups):
     assert n0.sql("SELECT rolname FROM pg_roles WHERE rolname LIKE 'pgregent_copy_back%'") == []
 
 
+def test_copy_back_refuses_what_would_reach_another_role(backups):
+    b = backups(n=1).start()
+    n0, = b.c.members
+    n0.sql("CREATE ROLE tenant; CREATE TABLE visits(i int) PARTITION BY LIST (i); CREATE TABLE own PARTITION OF visits DEFAULT; "
+           "ALTER TABLE own OWNER TO tenant")
+    refusals = {"visits": "The partition public.own belongs to tenant"}
+    if int(n0.sql("SHOW server_version_num")[0][0]) >= 190000:
+        n0.sql("CREATE TABLE cards(); CREATE PUBLICATION feed FOR ALL TABLES EXCEPT (TABLE cards)")
+        refusals["cards"] = "The publication feed excludes public.cards"
+    b.back_up()
+    target = b.insert(1)
+    n0.sql("DROP TABLE " + ", ".join(refusals))
+    command = printed(b.ctl("restore", "--to", target, "--copy", "--database", "postgres"), "--copy-back")
+    for table, refusal in refusals.items():
+        said = shell(b, "! %s 2>&1" % command.replace("TABLE", table))
+        assert refusal in said and n0.sql("SELECT to_regclass('%s')" % table) == [(None,)], said
+        in_copy(n0, re.search("run there: ([^,]*),", said)[1])
+        shell(b, command.replace("TABLE", table))
+
+
 def test_copy_back_refuses_a_table_whose_rows_an_extension_keeps(backups):
     """The table is built like a hypertable of TimescaleDB."""
     b = backups(n=1).start()
