@@ -70,8 +70,27 @@ static int remove_one(const char *path, const struct stat *st, int type, struct 
 	return remove(path);
 }
 
+/* From PostgreSQL 18 on, an oauth rule is valid only if this setting lists its validator. The
+ * setting may arrive together with the rule, so the validators of the text count as listed. The
+ * running server reports a missing one, which the condition hba_invalid shows. */
+static void add_validators(const char *text, struct buf *out)
+{
+	static const char option[] = "validator=";
+	AUTO(buf) names = BUF_INIT(LIMIT_PATH);
+	for (const char *at = text; (at = strstr(at, option)) != NULL;) {
+		char name[LIMIT_PATH];
+		at += strlen(option);
+		at += *at == '"';
+		if (str_format(name, sizeof(name), ",\"%.*s\"", (int)strcspn(at, "\" \t\n"), at) &&
+			strstr(buf_str(&names), name) == NULL)
+			buf_adds(&names, name);
+	}
+	buf_addf(
+		out, "--oauth_validator_libraries=%s", names.len > 0 ? buf_str(&names) + 1 : "any");
+}
+
 static void run_postmaster(const struct rules_trial *t, const char *dir, const char *file,
-	struct buf *out, struct err *err)
+	const char *last_option, struct buf *out, struct err *err)
 {
 	char hba[2 * LIMIT_PATH], ident[2 * LIMIT_PATH], other[2 * LIMIT_PATH];
 	static const char one_rule[] = "local all all reject\n";
@@ -83,7 +102,7 @@ static void run_postmaster(const struct rules_trial *t, const char *dir, const c
 		"--listen_addresses=", "--unix_socket_directories=.", "--unix_socket_permissions=0",
 		"--shared_buffers=1MB", "--max_connections=20", "--huge_pages=off",
 		"--dynamic_shared_memory_type=mmap", "--fsync=off", "--lc_messages=C",
-		"--log_line_prefix=%e ", NULL };
+		"--log_line_prefix=%e ", last_option, NULL };
 	if (file_write(other, one_rule, strlen(one_rule), (struct file_options){ .no_sync = true },
 		    err) == ERR_OK &&
 		program_run(argv, "", out, err) == ERR_OK)
@@ -190,7 +209,13 @@ enum err_code rules_trial_run(const struct rules_trial *t, const char *text, str
 		rc = file_write(
 			file, text, strlen(text), (struct file_options){ .no_sync = true }, err);
 	if (rc == ERR_OK) {
-		run_postmaster(t, dir, file, &log, err);
+		run_postmaster(t, dir, file, NULL, &log, err);
+		if (strstr(buf_str(&log), "oauth_validator_libraries") != NULL) {
+			AUTO(buf) validators = BUF_INIT(2 * LIMIT_PATH);
+			add_validators(text, &validators);
+			buf_reset(&log);
+			run_postmaster(t, dir, file, buf_str(&validators), &log, err);
+		}
 		rc = judge(t, buf_str(&log), file, text, err);
 		(void)unlink(file);
 	}

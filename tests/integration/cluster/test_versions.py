@@ -234,6 +234,20 @@ def test_a_login_trigger_that_writes_does_not_stop_the_agents(make, version):
     assert n1.sql("SELECT DISTINCT who FROM probe") == [("rewind_user",)]
 
 
+@pytest.mark.parametrize("version", [v for v in VERSIONS if int(v) >= 18], indirect=True)
+def test_an_oauth_rule_is_stored_and_applied(make, version):
+    n0, = make(n=1).members
+    rule = 'host all %s all oauth issuer="https://login.invalid" scope=openid'
+    rules = ["local all all trust", "host all all 127.0.0.1/32 trust", rule % "anna", rule % "bert" + ' validator="checker"']
+    change = {"parameters": {"oauth_validator_libraries": "checker"}, "pg_hba": rules}
+    code, body = n0.status("/config", "PATCH", {"postgresql": change})
+    assert code == 200, body
+    wait_until(lambda: n0.try_sql("SELECT count(*) FROM pg_hba_file_rules WHERE auth_method = 'oauth' AND error IS NULL") == [(2,)], 40,
+               "both rules apply")
+    code, body = n0.status("/config", "PATCH", {"postgresql": {"pg_hba": [*rules, "host all carl all oauth"]}})
+    assert code == 400 and "carl" in body, body
+
+
 @pytest.mark.parametrize("version", VERSIONS, indirect=True)
 def test_doctor_finds_a_short_idle_timeout_of_slots(make, version):
     """Before 18 the parameter is left out, so there is nothing to find."""
