@@ -61,7 +61,13 @@ static const char *secret_end(const char *text, const char *s)
 {
 	if (follows_secret_name(text, s)) {
 		char quote = *s == '\'' || *s == '"' ? *s : ' ';
-		const char *end = strchr(s + (quote != ' '), quote);
+		const char *word = s;
+		while (word > text && strchr(" \"", word[-1]) == NULL)
+			word--;
+		/* In pg_hba the quotes may enclose the whole option. */
+		if (quote == ' ' && word > text && word[-1] == '"')
+			quote = '"';
+		const char *end = strchr(s + (*s == quote && quote != ' '), quote);
 		return end != NULL ? end : s + strlen(s);
 	}
 	if (s > text && s[-1] == ':') {

@@ -183,7 +183,7 @@ void archive_write(struct archive *a, const char *path)
 	buf_addf(&manifest,
 		"Report of pgregentctl " PGREGENT_VERSION ", %s\n\n"
 		"Secrets are replaced by " SECRET_MASK
-		". PostgreSQL's log can hold query text and data.\n\n"
+		". The logs and a subscription's error can hold query text and data.\n\n"
 		"Contents:\n%s\nNot collected:\n%s",
 		now, buf_str(&a->contents),
 		a->missing.len > 0 ? buf_str(&a->missing) : "  nothing\n");

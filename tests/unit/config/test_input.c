@@ -223,6 +223,7 @@ static void test_secrets(void **state)
 	(void)state;
 	static const char *const rows[][3] = {
 		{ "a", "ldap ldapbindpasswd=\"s t\" x=1", "ldap ldapbindpasswd=***\" x=1" },
+		{ "a", "ldap \"ldapbindpasswd=s t\" x=1", "ldap \"ldapbindpasswd=***\" x=1" },
 		{ "a", "radiussecrets=s API_TOKEN=t b --password u c",
 			"radiussecrets=*** API_TOKEN=*** b --password *** c" },
 		{ "a", "host all all all password map=m", "host all all all password map=m" },
