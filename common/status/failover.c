@@ -279,6 +279,12 @@ static void add_unflushed_commits(const struct assessment *a, struct buf *text)
 			"; but the last ones if the standby loses power too, because synchronous_commit is remote_write");
 		return;
 	}
+	if (json_is_object(json_object_get(a->leader, "remote_write_for"))) {
+		entry_render(
+			"; but the last ones{?role} of role {role}{.}{?database} in database {database}{.} if the standby loses power too, because their synchronous_commit is remote_write",
+			json_object_get(a->leader, "remote_write_for"), "", "", text);
+		return;
+	}
 	if (subscription_with(a, "remote_write") != NULL) {
 		buf_adds(text, "; but the last rows of subscription ");
 		buf_add_shown(

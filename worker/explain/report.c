@@ -202,6 +202,9 @@ static void add_postgres(const struct explain *ex, json_t *out)
 			 : json_null());
 	json_object_set_new(out, "synchronous_commit",
 		json_string_or_null(f->valid ? f->synchronous_commit : NULL));
+	json_t *unflushed = json_object_get(ex->vitals.activity, "remote_write");
+	json_object_set(
+		out, "remote_write_for", json_is_object(unflushed) ? unflushed : json_null());
 	json_object_set_new(out, "reloading", json_boolean(upkeep_reloading(srv)));
 	json_object_set_new(out, "standbys", standbys_of(ex->store->c, f));
 	json_object_set_new(out, "missing_standbys", json_integer(missing_standbys(f)));

@@ -170,6 +170,10 @@ def a_role_that_waits_for_no_standby(c, op):
     assert not loss["synchronous"] and "role app" in loss["text"], loss
     n0.sql("ALTER ROLE app RESET synchronous_commit")
     op.gone("some_commits_not_synchronous")
+    n0.sql("ALTER ROLE app SET synchronous_commit = remote_write")
+    wait_until(lambda: "the last ones of role app if" in health(op)["data_loss"]["text"], BOUND, "Could lose names the role")
+    n0.sql("ALTER ROLE app RESET synchronous_commit")
+    wait_until(lambda: "remote_write" not in health(op)["data_loss"]["text"], BOUND, "the role's setting is gone")
     n0.sql("ALTER SYSTEM SET synchronous_commit = remote_write")
     n0.sql("SELECT pg_reload_conf()")
     wait_until(lambda: "if the standby loses power too" in health(op)["data_loss"]["text"], BOUND, "Could lose names remote_write")
