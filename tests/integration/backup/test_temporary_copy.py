@@ -171,7 +171,7 @@ def test_copy_back_gives_no_role_more_than_it_had(backups):
 
 
 def test_copy_back_refuses_what_would_reach_another_role(backups):
-    b = backups(n=1).start()
+    b = backups(n=1, section={"program": fetched("pgbackrest-newest", "usr/bin/pgbackrest")}).start()
     n0, = b.c.members
     n0.sql("CREATE ROLE tenant; CREATE TABLE visits(i int) PARTITION BY LIST (i); CREATE TABLE own PARTITION OF visits DEFAULT; "
            "ALTER TABLE own OWNER TO tenant")
