@@ -6,6 +6,7 @@
 #include "common/core/str.h"
 #include "common/dcs/decode_parts.h"
 #include "common/dcs/forecast_key.h"
+#include "common/dcs/forgotten_key.h"
 #include "common/dcs/pg_upgrade_key.h"
 #include "common/dcs/restore_key.h"
 #include "common/ext/b64.h"
@@ -115,11 +116,7 @@ static void decode_member_modes(struct member *m, const json_t *v)
 						    : RETURNING_NO;
 	str_copy_or_empty(
 		m->streamed_from, sizeof(m->streamed_from), json_path_str(v, "streamed_from"));
-	const char *part = json_path_str(v, "forgotten_sync");
-	m->forgotten.timeline = json_path_int(v, "forgotten_timeline");
-	m->forgotten.sync = str_eq(part, "leader")    ? FORGOTTEN_LEADER
-			    : str_eq(part, "standby") ? FORGOTTEN_STANDBY
-						      : FORGOTTEN_NONE;
+	m->forgotten = forgotten_decode(v);
 }
 
 /* Between two attempts to start, the state is "stopped" or "starting", and only the conditions show

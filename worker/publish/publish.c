@@ -4,7 +4,6 @@
 
 #include <errno.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -17,6 +16,7 @@
 #include "common/core/str.h"
 #include "common/dcs/decode.h"
 #include "common/dcs/forecast_key.h"
+#include "common/dcs/forgotten_key.h"
 #include "common/dcs/pg_upgrade_key.h"
 #include "common/dcs/restore_key.h"
 #include "common/ext/dns.h"
@@ -461,8 +461,7 @@ static void add_modes(const struct publish *pb, json_t *o)
 		json_object_set(o, "notify", *pb->told);
 }
 
-/* By these fields the others decide whether to wait for the last leader (X290, X291), and learn
- * what a restored DCS has forgotten (X360). */
+/* By these fields the others decide for whom to wait in the leader race (X290, X291, X360). */
 static void add_return(const struct publish *pb, json_t *o)
 {
 	const struct ha_timeline *t = &pb->g->mem->timeline;
@@ -475,12 +474,7 @@ static void add_return(const struct publish *pb, json_t *o)
 			json_string(returning == RETURNING_FROM_STOP ? "stop" : "crash"));
 	if (t->streamed_from[0] != '\0')
 		json_object_set_new(o, "streamed_from", json_string(t->streamed_from));
-	const struct forgotten *lost = &pb->g->mem->seen.forgotten;
-	if (lost->timeline != 0)
-		json_object_set_new(o, "forgotten_timeline", json_integer(lost->timeline));
-	if (lost->sync != FORGOTTEN_NONE)
-		json_object_set_new(o, "forgotten_sync",
-			json_string(lost->sync == FORGOTTEN_LEADER ? "leader" : "standby"));
+	forgotten_encode(&pb->g->mem->seen.forgotten, o);
 }
 
 static void add_vip_offer(const struct publish *pb, json_t *o)

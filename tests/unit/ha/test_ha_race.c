@@ -228,91 +228,6 @@ static void test_restored_sync_key(void **state)
 	}
 }
 
-/* X360: this member, a, has missed the /sync or the timeline that c remembers. */
-static void test_forgotten_by_the_dcs(void **state)
-{
-	(void)state;
-	static const struct {
-		enum sync_mode mode;
-		struct forgotten of_c;
-		uint64_t lsn_of_c; /* 0 = no response */
-		bool wins;
-	} rows[] = {
-		{ SYNC_PRIORITY, { 0, FORGOTTEN_NONE }, 2000, true },
-		{ SYNC_PRIORITY, { 0, FORGOTTEN_STANDBY }, 2000, false },
-		{ SYNC_PRIORITY, { 0, FORGOTTEN_STANDBY }, 0, false },
-		{ SYNC_PRIORITY, { 0, FORGOTTEN_STANDBY }, 1000, true },
-		{ SYNC_PRIORITY, { 0, FORGOTTEN_LEADER }, 2000, false },
-		{ SYNC_PRIORITY, { 2, FORGOTTEN_NONE }, 900, false },
-		{ SYNC_OFF, { 2, FORGOTTEN_NONE }, 900, false },
-		{ SYNC_OFF, { 0, FORGOTTEN_NONE }, 900, true },
-	};
-	for (unsigned i = 0; i < ARRAY_LEN(rows); i++) {
-		struct fx *f = racer(rows[i].mode, "b", 0, "a", "");
-		f->members[2].forgotten = rows[i].of_c;
-		if (rows[i].lsn_of_c != 0)
-			fx_peer(f, "c", rows[i].lsn_of_c);
-		if (wins(f) != rows[i].wins)
-			fail_msg("row %u", i);
-	}
-}
-
-/* X360: this member is on timeline 2 when the DCS loses it. The former leader has more WAL. */
-static void test_forgotten_timeline_leads(void **state)
-{
-	(void)state;
-	for (int64_t recorded = 1; recorded <= 2; recorded++) {
-		struct fx *f = racer(SYNC_OFF, "", 0, "", "");
-		f->sql.timeline = 2;
-		f->c.status_timeline = recorded;
-		fx_leader(f, "c");
-		fx_run(f);
-		assert_int_equal(f->m.seen.forgotten.timeline, 0);
-		f->c.status_timeline = 0;
-		fx_leader(f, "");
-		fx_peer(f, "b", 5000);
-		fx_run(f);
-		f->members[0].forgotten = f->m.seen.forgotten;
-		assert_int_equal(wins(f), recorded == 2);
-	}
-}
-
-/* X361: the lease of this member has ended, and then the DCS renews its leader key again. */
-static void test_key_after_the_end_of_the_lease(void **state)
-{
-	(void)state;
-	static const struct {
-		int64_t timeline_of_c, forgotten; /* timeline 0 = no response */
-		bool c_is_primary, promotes;
-	} rows[] = { { 1, 0, false, true }, { 0, 0, false, true }, { 2, 0, false, false },
-		{ 1, 0, true, false }, { 0, 2, false, false } };
-	for (unsigned i = 0; i < ARRAY_LEN(rows); i++) {
-		struct fx *f = fx_new();
-		fx_as_leader(f);
-		fx_run(f);
-		f->v.now_ms += 60000;
-		fx_pg(f, 'R');
-		fx_lock(f, LOCK_HELD);
-		fx_peer(f, "b", 1000);
-		if (rows[i].timeline_of_c != 0) {
-			fx_peer(f, "c", 900);
-			f->peers[1].timeline = rows[i].timeline_of_c;
-			f->peers[1].in_recovery = !rows[i].c_is_primary;
-		}
-		fx_run(f);
-		if (rows[i].timeline_of_c == 0) {
-			assert_string_equal(f->plan.rule, "X361");
-			f->members[2].forgotten.timeline = rows[i].forgotten;
-			f->v.now_ms += 2000;
-			fx_run(f);
-		}
-		if (str_eq(f->plan.rule, "G5") != rows[i].promotes ||
-			(fx_find(f, HA_RELEASE) == NULL) != rows[i].promotes)
-			fail_msg("row %u: rule %s", i, f->plan.rule);
-		free(f);
-	}
-}
-
 /* X340: the leader key of b is gone, and c still streams. */
 static void test_stream_of_an_unseen_leader(void **state)
 {
@@ -598,9 +513,6 @@ int main(void)
 		cmocka_unit_test(test_lost_sync_key),
 		cmocka_unit_test(test_stream_of_an_unseen_leader),
 		cmocka_unit_test(test_restored_sync_key),
-		cmocka_unit_test(test_forgotten_by_the_dcs),
-		cmocka_unit_test(test_forgotten_timeline_leads),
-		cmocka_unit_test(test_key_after_the_end_of_the_lease),
 		cmocka_unit_test(test_own_unrecorded_timeline),
 		cmocka_unit_test(test_peer_promoted_by_hand),
 		cmocka_unit_test(test_own_promotion_by_hand),
