@@ -411,6 +411,8 @@ void validate_failsafe(const json_t *body, struct verdict *out)
 		else
 			refuse_type(out, "ttl must be a whole number of seconds", "ttl", ttl);
 	}
+	if (json_is_object(json_object_get(body, "to")))
+		json_object_set(out->forward, "to", json_object_get(body, "to"));
 	/* The request is valid without these two, so a wrong one is only left out. */
 	static const char *const position[] = { "lsn", "timeline" };
 	for (unsigned i = 0; i < ARRAY_LEN(position); i++) {

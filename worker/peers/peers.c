@@ -184,6 +184,14 @@ static bool is_another_member(const struct peers *ps, const char *name, const js
 		       differs(id, c->init) && cluster_member_peek(c, name) == NULL);
 }
 
+bool peers_is_for_another(const struct worker_base *g, const json_t *request)
+{
+	const char *scope = json_path_str(request, "to.scope");
+	return differs(json_path_str(request, "to.name"), g->welcome.name) ||
+	       (scope != NULL && !cluster_scope_same(scope, g->welcome.scope)) ||
+	       differs(json_path_str(request, "to.kubernetes_namespace"), peers_namespace(g->tree));
+}
+
 static void on_position(const struct http_reply *r, void *arg)
 {
 	struct question *q = arg;
@@ -383,10 +391,17 @@ static bool endpoint_url(const char *api_url, const char *path, char *out, size_
 	return str_format(out, len, "%.*s/%s", (int)n, api_url, path);
 }
 
+/* The request names its recipient, because another pod may have got the address since (S18). */
 static void ask_failsafe(
-	struct peers *ps, const char name[LIMIT_NAME], const char *api_url, const json_t *body)
+	struct peers *ps, const char name[LIMIT_NAME], const char *api_url, json_t *body)
 {
 	char url[LIMIT_URL];
+	json_t *to = json_pack("{s:s,s:s,s:s*}", "name", name, "scope", ps->g->welcome.scope,
+		"kubernetes_namespace", peers_namespace(ps->g->tree));
+	if (json_object_set_new(body, "to", to) < 0) {
+		ps->round.failsafe_ok = false;
+		return;
+	}
 	struct question *q = endpoint_url(api_url, "failsafe", url, sizeof(url))
 				     ? new_question(ps, &ps->round, 0, name, url)
 				     : NULL;

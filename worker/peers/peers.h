@@ -42,6 +42,8 @@ struct peers {
 void peers_access(const json_t *tree, struct http_request *req);
 /* The Kubernetes namespace of the members, borrowed from the configuration; NULL = another DCS. */
 const char *peers_namespace(const json_t *tree);
+/* Whether a failsafe request names another recipient. Patroni and earlier releases name none. */
+bool peers_is_for_another(const struct worker_base *g, const json_t *request);
 /* The turn awaits the end of these two. */
 void peers_poll(struct peers *ps, const char (*names)[LIMIT_NAME], unsigned count);
 /* Everybody on the map, and `more`. slots: positions of ours, borrowed; NULL = not known. */

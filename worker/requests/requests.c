@@ -12,6 +12,7 @@
 #include "common/core/str.h"
 #include "common/dcs/decode.h"
 #include "common/ext/json.h"
+#include "worker/peers/peers.h"
 #include "worker/requests/parts.h"
 #include "worker/server/slots/slots.h"
 #include "worker/server/task/task.h"
@@ -279,6 +280,10 @@ static void failsafe(struct requests *rq, uint64_t id, const json_t *body)
 		     keeper_lease_until_ms(&rq->store->keeper) > clock_boot_ms();
 	if (!rq->g->set.failsafe_mode) {
 		requests_answer(rq, id, 502, API_PAGE, "failsafe mode is off");
+		return;
+	}
+	if (peers_is_for_another(rq->g, body)) {
+		requests_answer(rq, id, 500, API_TEXT, "Another member has this address now");
 		return;
 	}
 	if (leads) {

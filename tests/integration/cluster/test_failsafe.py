@@ -250,3 +250,15 @@ def test_lag_counts_from_the_last_failsafe_request(cluster):
         assert c.leader() in (None, n0)
     n0.start()
     assert c.wait_leader(60) is n0
+
+
+def test_only_the_recipient_acknowledges(cluster):
+    """A new pod can get the address of another. Its acknowledgement would not keep that other member from leading."""
+    n0, n1, _ = cluster.members
+    leader = cluster.store.json("members/n0")
+
+    def request(**to):
+        return n1.status("/failsafe", "POST", {"name": "n0", "conn_url": leader["conn_url"], "api_url": leader["api_url"], "to": to})
+    for other in ({"name": "n2"}, {"name": "n1", "scope": "another"}):
+        assert request(**other) == (500, "Another member has this address now")
+    assert request(name="n1") == (200, "Accepted")

@@ -26,6 +26,7 @@
 struct member_b {
 	int fd;
 	int asked, told; /* connections with GET /patroni, with POST /failsafe */
+	bool named;	 /* the last request has named b as its recipient */
 };
 
 static unsigned ended_aside;
@@ -72,6 +73,7 @@ static void take(struct worker *w, struct member_b *b)
 		turn(w);
 	}
 	text[n] = '\0';
+	b->named = strstr(text, "\"to\":{\"name\":\"b\"") != NULL;
 	if (strncmp(text, "GET", 3) == 0)
 		b->asked = fd;
 	else if (strncmp(text, "POST", 4) == 0)
@@ -163,6 +165,47 @@ static void test_failsafe_round_beside_a_request(void **state)
 	assert_true(w->peers.aside.peers[0].answered);
 	assert_int_equal(w->peers.aside.peers[0].position, 7);
 	assert_false(w->peers.aside.running);
+	worker_drop(w, &b);
+}
+
+static void test_failsafe_request_names_its_recipient(void **state)
+{
+	(void)state;
+	struct member_b b;
+	struct worker *w = worker_new(&b);
+	int64_t until = clock_boot_ms() + BOUND_MS;
+	wake_await(&w->g, AWAIT_FAILSAFE);
+	peers_failsafe_round(&w->peers, NULL, 0, "postgres://a/postgres", NULL, 0, 0);
+	take(w, &b);
+	assert_true(b.named);
+	reply(b.told, "Accepted");
+	while (!w->g.wake.result.present) {
+		assert_true(clock_boot_ms() < until);
+		turn(w);
+	}
+	worker_drop(w, &b);
+}
+
+static void test_who_is_the_recipient(void **state)
+{
+	(void)state;
+	static const struct {
+		const char *name, *scope, *space;
+		bool another;
+	} rows[] = { { "a", "shop", "prod", false }, { NULL, NULL, NULL, false },
+		{ "b", "shop", "prod", true }, { "a", "mail", "prod", true },
+		{ "a", "shop", "test", true } };
+	struct member_b b;
+	struct worker *w = worker_new(&b);
+	json_auto_t *tree = json_pack("{s:{s:s}}", "kubernetes", "namespace", "prod");
+	w->g.tree = tree;
+	memcpy(w->g.welcome.scope, "shop", 5);
+	for (unsigned i = 0; i < ARRAY_LEN(rows); i++) {
+		json_auto_t *request = json_pack("{s:{s:s*,s:s*,s:s*}}", "to", "name", rows[i].name,
+			"scope", rows[i].scope, "kubernetes_namespace", rows[i].space);
+		if (peers_is_for_another(&w->g, request) != rows[i].another)
+			fail_msg("row %u", i);
+	}
 	worker_drop(w, &b);
 }
 
@@ -397,6 +440,8 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_failsafe_round_beside_a_request),
+		cmocka_unit_test(test_failsafe_request_names_its_recipient),
+		cmocka_unit_test(test_who_is_the_recipient),
 		cmocka_unit_test(test_late_answer_does_not_count),
 		cmocka_unit_test(test_redirect_is_no_position),
 		cmocka_unit_test(test_member_of_another_cluster),
