@@ -420,6 +420,8 @@ struct ha_bootstrap_memory {
 	 * /initialize. The agent exits, and leaves the standby running (A15). */
 	bool join_aborted;
 	int64_t clone_failed_ms; /* when a base backup last failed: the retry waits loop_wait */
+	/* Since when the DCS has had no cluster, and since when all pods have reported (X370). */
+	int64_t new_dcs_ms, all_pods_ms;
 };
 
 /* Starts and stops of PostgreSQL. */

@@ -29,6 +29,8 @@ struct settings {
 	bool managed;	    /* raft.managed: the cluster is one of pgregent init */
 	bool of_chart;	    /* kubernetes.chart: it is one of the Helm chart */
 	bool in_kubernetes; /* it has the section kubernetes, so the members are pods */
+	/* kubernetes.chart.replicas: the number of pods; 0 = the chart is not used */
+	int64_t chart_replicas;
 	int64_t ttl_ms, loop_wait_ms, retry_timeout_ms;
 	int64_t maximum_lag_on_failover; /* bytes */
 	int64_t maximum_lag_on_syncnode; /* bytes; <= 0 off */

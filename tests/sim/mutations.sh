@@ -31,6 +31,7 @@ race: one vote less is enough | worker/ha/eligibility/peers.c | votes >= s->c->s
 race: a lowered ttl shortens the wait after a start (X13) | worker/ha/failsafe/failsafe.c | s->m->started_ms + longest_promise_ms(s); | s->m->started_ms + s->m->ttl_most_ms;
 race: a shutdown of the primary does not end the wait after a start (X13) | worker/ha/failsafe/failsafe.c | if (m->saw_primary_run) | if (false)
 race: a leader key that was seen ends the wait after a start (X13) | worker/ha/failsafe/failsafe.c | if (c->last_leader_stopped || c->last_leader_demoted) { | if (c->leader_present) { memcpy(m->shut_down, "any", 4); } if (c->last_leader_stopped || c->last_leader_demoted) {
+bootstrap: the first pod leads after the DCS was lost (X370) | worker/ha/bootstrap/all_pods.c | return s->set->chart_replicas > 1 && | return false && s->set->chart_replicas > 1 &&
 race: any pod takes over from a leader that stops (X330) | worker/ha/election/race.c | if (higher_pod_awaited(s)) | if (false)
 race: the pod with the highest number is awaited for ever (X330) | worker/ha/election/pod_order.c | if (s->v->now_ms >= until_ms) | until_ms = s->v->now_ms + POD_WAIT_MS; if (false)
 race: a failsafe promise is forgotten by a restart (X13) | worker/ha/failsafe/failsafe.c | int64_t until_ms = s->m->started_ms + longest_promise_ms(s); | int64_t until_ms = 0;

@@ -85,6 +85,7 @@ static bool (*const cycle_rules[])(struct step *) = {
 	rule_not_running,	  /* A16, B */
 	rule_facts_unknown,	  /* X8 */
 	rule_restart,		  /* N */
+	rule_all_pods,		  /* X370 */
 	rule_no_leader,		  /* C, D */
 	rule_leader_exists,	  /* E, F, G */
 };
@@ -323,6 +324,7 @@ static void (*const memory_updates[])(struct step *) = {
 	worker_life_remember,
 	/* After worker_life_remember, because its wait is a multiple of the longest ttl. */
 	failsafe_remember,
+	all_pods_remember,
 };
 
 static void set_verdict(struct step *s)

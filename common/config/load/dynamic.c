@@ -270,6 +270,7 @@ enum err_code dynamic_settings(const json_t *doc, const json_t *local, bool low_
 	read_stop(doc, local, &s);
 	s.managed = json_is_true(json_path(local, "raft.managed"));
 	s.of_chart = chart_is_used(local);
+	s.chart_replicas = json_path_int(local, "kubernetes.chart.replicas");
 	s.standby_cluster = dynamic_is_standby_cluster(doc);
 	rebuild_settings(doc, &s);
 	s.have_bootstrap = json_is_object(json_object_get(local, "bootstrap"));

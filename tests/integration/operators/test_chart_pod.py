@@ -30,10 +30,14 @@ class Release:
     def __init__(self, space, certificates, replicas, use_endpoints=True):
         self.use_endpoints = use_endpoints
         self.space, self.certificates, self.versions, self.pods = space, certificates, itertools.count(), []
-        self.chart, self.rules, self.certificate = {"replicas": replicas, "pod_settings": "a", "tls_secret": "shop-tls"}, [], "server"
+        # The first pod is to lead, so it starts as a release of one pod, which waits for no other.
+        self.chart, self.rules, self.certificate = {"replicas": 1, "pod_settings": "a", "tls_secret": "shop-tls"}, [], "server"
         for number in range(replicas):
             self.pods.append(self.start(f"shop-{number}", "pgregent"))
             self.pods[-1].wait_label("role", "replica" if number else "primary")
+            if self.chart["replicas"] != replicas:
+                self.chart["replicas"] = replicas
+                self.upgrade()
         self.leader = self.pods[0]
 
     def project(self, pod):

@@ -145,6 +145,8 @@ static bool read_setting(struct sim_scenario *sc, const char *key, const char *v
 		}
 	if (strcmp(key, "members") == 0)
 		sc->member_count = (unsigned)strtoul(value, NULL, 10);
+	else if (strcmp(key, "chart_replicas") == 0)
+		set->chart_replicas = strtol(value, NULL, 10);
 	else if (strcmp(key, "loss") == 0) /* of a thousand requests so many come much later */
 		sc->loss_per_mille = (unsigned)strtoul(value, NULL, 10);
 	else if (strcmp(key, "duplicate") == 0)

@@ -13,6 +13,7 @@
  *   logical_slots 0|1    patroni NODE (it runs Patroni's rules; asynchronous clusters only)
  *   auto 0|1 (fast_failover: auto)    expect lease S (what it has chosen at the end; 0 = off)
  *   fast_failover S    vip leader|pooler    managed 0|1 (a cluster of pgregent init)
+ *   chart_replicas N (the members are the pods of the Helm chart)
  *   fault KIND at S [for S] [on NODE|leader|holder] [arg N]
  *   last_leader_timeout S (one ttl unless given)    outage_timeout S    unkind 0|1
  *   expect kept (the leader at the end has every acknowledged commit)

@@ -109,6 +109,7 @@ static void the_rules_know_that_a_member_is_of_the_chart(void **state)
 	(void)state;
 	assert_int_equal(dynamic_settings(dynamic, tree, false, false, &set, &err), ERR_OK);
 	assert_true(set.of_chart);
+	assert_int_equal(set.chart_replicas, 3);
 	json_object_del(json_object_get(tree, "kubernetes"), "chart");
 	assert_int_equal(dynamic_settings(dynamic, tree, false, false, &set, &err), ERR_OK);
 	assert_false(set.of_chart);

@@ -274,6 +274,72 @@ static void test_a_standby_stops_at_once_if_all_do(void **state)
 	free(f);
 }
 
+/* The DCS has no keys but those of the members. The chart has three pods. */
+static struct fx *in_new_namespace(char mine, char of_c)
+{
+	struct fx *f = fx_new();
+	fx_pg(f, mine);
+	f->set.chart_replicas = 3;
+	f->set.stopped_leader_timeout_ms = 600000;
+	f->c.config_present = f->c.config_valid = false;
+	f->c.init_present = mine != 'E';
+	if (mine == 'E')
+		f->c.init[0] = '\0';
+	fx_member(f, 1, "b", "uninitialized");
+	fx_member(f, 2, "c", of_c == 'R' || of_c == 'S' ? "replica" : "uninitialized");
+	if (of_c != 'R')
+		FX_SET(f->members[2].state, of_c == 'S' ? "starting" : "stopped");
+	f->members[2].returning = of_c == 'D' ? RETURNING_FROM_CRASH : RETURNING_NO;
+	f->c.member_count -= of_c == '-';
+	return f;
+}
+
+static bool goes_ahead(struct fx *f)
+{
+	fx_run(f);
+	return fx_find(f, HA_ACQUIRE) != NULL || fx_find(f, HA_RACE_INIT) != NULL;
+}
+
+/* X370. The letters are those of fx_pg(), and '-' is a pod that has not started. */
+static void test_the_first_leader_waits_for_all_pods(void **state)
+{
+	(void)state;
+	static const struct {
+		char mine, of_c;
+		int64_t wait_ms;
+	} rows[] = { { 'E', 'E', 2000 }, { 'E', '-', 600000 }, { 'E', 'R', 600000 },
+		{ 'E', 'D', 600000 }, { 'R', 'E', 2000 }, { 'R', 'R', 2000 }, { 'R', '-', 600000 },
+		{ 'R', 'S', 600000 }, { 'R', 'D', 600000 } };
+	for (unsigned i = 0; i < ARRAY_LEN(rows); i++) {
+		struct fx *f = in_new_namespace(rows[i].mine, rows[i].of_c);
+		bool early = goes_ahead(f);
+		f->v.now_ms += rows[i].wait_ms - 1;
+		early |= goes_ahead(f);
+		f->v.now_ms++;
+		if (early || !goes_ahead(f))
+			fail_msg("row %u: %s", i, f->plan.reason);
+		free(f);
+	}
+}
+
+static void test_who_does_not_wait_for_all_pods(void **state)
+{
+	(void)state;
+	enum { ONE_POD, HAS_CONFIG, SAW_LEADER, FAILOVER, TURNED_OFF, CASES };
+	for (int i = 0; i < CASES; i++) {
+		struct fx *f = in_new_namespace('R', '-');
+		f->set.chart_replicas = i == ONE_POD ? 1 : 3;
+		f->c.config_present = i == HAS_CONFIG;
+		FX_SET(f->m.seen.leader, i == SAW_LEADER ? "c" : "");
+		f->c.failover_present = i == FAILOVER;
+		FX_SET(f->c.failover_candidate, i == FAILOVER ? "a" : "");
+		f->set.stopped_leader_timeout_ms *= i != TURNED_OFF;
+		if (!goes_ahead(f))
+			fail_msg("case %d: %s", i, f->plan.reason);
+		free(f);
+	}
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -282,6 +348,8 @@ int main(void)
 		cmocka_unit_test(test_who_waits_for_a_higher_pod),
 		cmocka_unit_test(test_a_stopping_leader_gives_all_standbys_a_moment),
 		cmocka_unit_test(test_a_standby_stops_at_once_if_all_do),
+		cmocka_unit_test(test_the_first_leader_waits_for_all_pods),
+		cmocka_unit_test(test_who_does_not_wait_for_all_pods),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -83,6 +83,8 @@ bool bootstrap_empty(struct step *s)
 {
 	const struct cluster *c = s->c;
 	if (s->unlocked && !c->init_present && !is_nofailover(s) && s->set->have_bootstrap) {
+		if (all_pods_awaited(s))
+			return true;
 		plan_add(s, HA_RACE_INIT);
 		return plan_await(s, STAGE_INIT_RACE, AWAIT_DCS, s->set->retry_timeout_ms, RULE_K1);
 	}

@@ -44,6 +44,11 @@ bool bootstrap_awaited(struct step *s);
 bool rule_data_dir(struct step *s);
 bool rule_system_id(struct step *s);
 
+/* all_pods.c */
+void all_pods_remember(struct step *s);
+bool all_pods_awaited(struct step *s);
+bool rule_all_pods(struct step *s);
+
 /* adopted.c */
 bool rule_adopted(struct step *s);
 bool stage_adopted(struct step *s);
