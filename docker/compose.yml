@@ -29,6 +29,18 @@ x-member: &member
   # The fence keeps its time on a busy node, and is the first to run when a paused container wakes.
   cap_add: [SYS_NICE, IPC_LOCK]
   environment: *environment
+  # With a forgotten or an added compose.raft.yml, a member would find an empty DCS and become a second primary.
+  entrypoint:
+    - sh
+    - -c
+    - |
+      [ -n "$$ETCD3_HOSTS" ] && now=without || now=with
+      note=/home/postgres/pgdata/compose-variant
+      [ -s $$note ] || echo $$now >$$note
+      [ "$$(cat $$note)" = $$now ] && exec pgregent "$$@"
+      echo "This volume belongs to a cluster $$(cat $$note) compose.raft.yml. Repeat the command with the same files as before, or remove the data with down -v." >&2
+      exit 1
+    - pgregent
   # Compose stops in the reverse order: first HAProxy and its clients, and etcd only when the leader has released its key.
   depends_on: [etcd1, etcd2, etcd3]
 

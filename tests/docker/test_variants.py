@@ -67,5 +67,8 @@ def test_raft_variant():
             cursor.execute("SELECT n FROM writes")
             assert cursor.fetchall() == [(42,)], members
         assert "creating the etcd cluster:" not in rig.docker("logs", c.container("node1"))
+        forgetful = rig.Cluster(project="raft", version=rig.COMPOSES[-1])
+        forgetful.compose("up", "-d", "--no-build", "--no-deps", "node1")
+        rig.wait_for("the refusal", 30, lambda: "belongs to a cluster with compose.raft.yml" in forgetful.compose("logs", "node1"))
     finally:
         c.down()
