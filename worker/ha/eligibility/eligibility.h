@@ -34,8 +34,8 @@ bool stray_timeline_is_possible(
 	const struct step *s); /* no leader has recorded this member's timeline */
 bool stray_timeline_is_certain(const struct step *s); /* and this member has seen the promotion */
 void stray_timeline_remember(struct step *s);
-/* The peer as it was at its promotion by hand, if this member has more WAL. Otherwise unchanged. */
 int64_t timeline_last_recorded(const struct cluster *c);
+/* The peer as it was at its promotion by hand, if this member has more WAL. Otherwise unchanged. */
 struct ha_peer stray_timeline_undone(const struct step *s, const struct ha_peer *p);
 
 /* lost_wal.c */
