@@ -98,7 +98,6 @@ struct ha_race_memory {
 	int64_t unfit_ms;
 	int64_t leaving_ms;   /* the same, because it is leaving the cluster (X231) */
 	int64_t pod_ms;	      /* the same, because another pod has a higher number (X330) */
-	int64_t standby_ms;   /* the same, because a synchronous standby is starting (X350) */
 	int64_t wal_check_ms; /* when the check of its unreplayed WAL was ordered (X352) */
 	bool wal_damaged;     /* that check keeps it from leading */
 	int64_t sync_version; /* version of /sync when the leader key was requested, or -1 */
@@ -500,6 +499,7 @@ struct ha_stray_memory {
 	bool blocks_race;      /* its LSN may keep the leader race from having a winner */
 	struct wal_position crash_end; /* of the WAL before its crash recovery; LSN 0 = none ran */
 	bool crash_end_is_new;	       /* it has not been compared with /status yet */
+	int64_t awaited_ms; /* since when it has waited for a standby to compare it with */
 };
 
 /* Whether the second site must be asked before this member begins to write (X260). */

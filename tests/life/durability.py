@@ -188,7 +188,8 @@ class Durability:
         site, leader = self.site, self.site.leader
         if not self.whole_cluster(3) or len(site.standbys()) < 2:
             return False
-        current = "SELECT current_setting('data_directory') || '/pg_wal/' || file_name || ' ' || file_offset FROM pg_walfile_name_offset(pg_current_wal_flush_lsn())"
+        current = ("SELECT current_setting('data_directory') || '/pg_wal/' || file_name || ' ' || file_offset"
+                   " FROM pg_walfile_name_offset(pg_current_wal_flush_lsn())")
         with site.busy.paused():
             site.sql("SELECT pg_switch_wal()")
             site.sql("CHECKPOINT")

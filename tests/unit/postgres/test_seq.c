@@ -317,6 +317,7 @@ static void test_crash(void **state)
 	static const struct step steps[] = {
 		{ .op = FILES_ARCHIVE_LIST },
 		PROBE(crashed),
+		{ .op = FILES_WAL_SCAN, .sys_errno = 5 },
 		{ .op = FILES_CLEAR_DIR, .words = "pg_wal/archive_status" },
 		{ .op = FILES_REMOVE, .words = "recovery.conf" },
 		{ .op = FILES_REMOVE, .words = "recovery.signal" },
@@ -367,6 +368,7 @@ static void test_crash_keeps_what_waits(void **state)
 	static const struct step steps[] = {
 		{ .op = FILES_ARCHIVE_LIST, .sys_errno = 5 },
 		PROBE(crashed),
+		{ .op = FILES_WAL_SCAN, .sys_errno = 5 },
 		{ .op = FILES_LIST,
 			.words = "pg_wal/archive_status",
 			.tail = marks,

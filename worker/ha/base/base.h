@@ -160,7 +160,6 @@ void start_failures_forget(struct step *s);
 void crash_recovery_forget(struct step *s);
 void rewind_trigger(struct step *s);
 void rewind_check_before_streaming(struct step *s);
-void lost_wal_forget(struct ha_memory *m);
 void rewind_forget(struct step *s);
 void rewind_source_is_ready(struct step *s);
 void rewind_check_confirmed(struct step *s);

@@ -99,12 +99,6 @@ void rewind_check_before_streaming(struct step *s)
 		rewind_trigger(s);
 }
 
-void lost_wal_forget(struct ha_memory *m)
-{
-	m->stray.crash_end = (struct wal_position){ 0 };
-	m->stray.older_data = false;
-}
-
 void rewind_forget(struct step *s)
 {
 	s->m->rewind.state = REWIND_INITIAL;

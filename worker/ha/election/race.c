@@ -368,7 +368,7 @@ void race_remember(struct step *s)
 	if (!s->unlocked)
 		s->m->race.backoff_ms = s->m->race.wait_ms = s->m->race.unfit_ms =
 			s->m->race.leaving_ms = s->m->race.left_to_ms = s->m->race.pod_ms =
-				s->m->race.standby_ms = s->m->race.wal_check_ms = 0;
+				s->m->race.wal_check_ms = 0;
 }
 
 bool rule_no_leader(struct step *s)

@@ -41,6 +41,8 @@ struct ha_peer stray_timeline_undone(const struct step *s, const struct ha_peer 
 /* lost_wal.c */
 /* The LSN that this member has flushed as the last leader, by /status; 0 = none is known. */
 uint64_t lost_wal_recorded_lsn(const struct step *s, int64_t timeline);
+void lost_wal_recovery_ended(struct step *s);
+void lost_wal_forget(struct ha_memory *m);
 void lost_wal_remember(struct step *s);
 bool lost_wal_bars(const struct step *s);
 bool lost_wal_shown_by_peer(struct step *s);   /* after the poll of the leader race */

@@ -55,6 +55,19 @@ static void found(struct step *s, const char *witness, uint64_t lsn)
 	m->older_data = true;
 }
 
+void lost_wal_recovery_ended(struct step *s)
+{
+	s->m->stray.crash_end = s->v->crash_end;
+	s->m->stray.crash_end_is_new = true;
+	s->m->stray.awaited_ms = 0;
+}
+
+void lost_wal_forget(struct ha_memory *m)
+{
+	m->stray.crash_end = (struct wal_position){ 0 };
+	m->stray.older_data = false;
+}
+
 void lost_wal_remember(struct step *s)
 {
 	const struct pg_sql *sql = s->v->sql;
@@ -122,9 +135,9 @@ bool lost_wal_standby_awaited(struct step *s)
 	if (name == NULL || !led_last_and_crashed(s) || !led_synchronously(s) ||
 		failover_request_is_open(s))
 		return false;
-	if (s->m->race.standby_ms == 0)
-		s->m->race.standby_ms = s->v->now_ms;
-	if (s->v->now_ms >= s->m->race.standby_ms + s->set->ttl_ms)
+	if (s->m->stray.awaited_ms == 0)
+		s->m->stray.awaited_ms = s->v->now_ms;
+	if (s->v->now_ms >= s->m->stray.awaited_ms + s->set->ttl_ms)
 		return false;
 	plan_wake(s, s->v->now_ms + LOOK_MS);
 	return plan_done(s, RULE_X350,

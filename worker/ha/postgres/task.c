@@ -43,10 +43,7 @@ void task_ended(struct step *s)
 	case TASK_CHANGE_CONNINFO:
 		m->postgres.start_failed_ms = result == TASK_RESULT_FALSE ? s->v->now_ms : 0;
 		break;
-	case TASK_CRASH_RECOVERY:
-		m->stray.crash_end = s->v->crash_end;
-		m->stray.crash_end_is_new = true;
-		break;
+	case TASK_CRASH_RECOVERY: lost_wal_recovery_ended(s); break;
 	case TASK_RESTART: restart_ended(s); break;
 	default: break;
 	}

@@ -28,8 +28,8 @@ static int64_t revision_at(struct node *n, const char *place)
 	snprintf(a.url, sizeof(a.url), "https://%s/members/hashkv", place);
 	ask_all(n, &a, 1, ASK_MS);
 	json_auto_t *answer = a.answer;
-	return a.status == 200 ? (int64_t)json_number_value(json_path(answer, "header.revision"))
-			       : 0;
+	double revision = json_number_value(json_path(answer, "header.revision"));
+	return a.status == 200 && revision > 0 && revision < 9e18 ? (int64_t)revision : 0;
 }
 
 /* A learner's data cannot be recovered, so it does not count. */

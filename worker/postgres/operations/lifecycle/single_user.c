@@ -66,13 +66,18 @@ static void clear_status_step(struct co *co)
 	CO_END(co);
 }
 
+static bool is_crashed_primary(const struct pg_files *f)
+{
+	return pg_control_shows_crash(&f->control) && !pg_files_are_unstarted_copy(f);
+}
+
 /* The HA rules decided on an earlier read of pg_control. */
 static bool permitted(const struct seq_crash *s, struct err *err)
 {
 	const struct pg_files *f = &s->control.files;
 	struct evidence e = { 0 };
 	control_add_stopped(s->p, &e);
-	if (pg_control_shows_crash(&f->control) && !pg_files_are_unstarted_copy(f))
+	if (is_crashed_primary(f))
 		evidence_add(&e, EVIDENCE_CRASHED, clock_boot_ms(),
 			"pg_control shows no shutdown, timeline %u", f->control.checkpoint_tli);
 	return evidence_permits(&e, IRREVERSIBLE_CRASH_RECOVERY, clock_boot_ms(), err);
@@ -124,11 +129,13 @@ void seq_crash_step(struct co *co)
 		CO_WAIT(co);
 		if (!co->ok)
 			CO_RETURN(co, false, "pg_control: %s", co->note);
-		s->written.control = &s->control.files.control;
-		co_call(co, &s->written.co, seq_written_end_step);
-		CO_WAIT(co);
-		if (!co->ok)
-			log_warning("could not find the end of the WAL: %s", co->note);
+		if (is_crashed_primary(&s->control.files)) {
+			s->written.control = &s->control.files.control;
+			co_call(co, &s->written.co, seq_written_end_step);
+			CO_WAIT(co);
+			if (!co->ok)
+				log_warning("could not find the end of the WAL: %s", co->note);
+		}
 		if (!permitted(s, &err))
 			CO_RETURN(co, false, "%s", err.text);
 	}
