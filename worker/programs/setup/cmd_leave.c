@@ -316,6 +316,7 @@ static enum err_code end_all_sessions(
 static const char *node_that_stays_down(struct setup *s, const json_t *registry, json_t *since)
 {
 	struct probed_nodes p = probe_nodes(s, registry);
+	probe_silent_nodes(s, &p);
 	for (unsigned i = 0; i < p.count; i++) {
 		const json_t *silent_ms = json_object_get(since, p.names[i]);
 		if (p.states[i] != STATE_SILENT)
