@@ -322,7 +322,7 @@ static void find_obstacle(
 			s->name, buf_str(&s->refusal));
 	else if (s->end.timeline != 0 && !s->follows)
 		buf_addf(out,
-			"The site %s has no primary at present, but does not follow this one, and may elect a primary at any time. "
+			"No primary of the site %s responds, but that site does not follow this one, and may elect a primary at any time. "
 			"Run demote-cluster there, or stop all its agents.",
 			s->name);
 	else if (s->end.timeline != 0 &&
