@@ -236,7 +236,9 @@ def test_commands_speak_of_services_and_values(install):
                                                           "why watchdog_unusable", "why memory_settings_default", "why hba_invalid")}
     said["doctor"] = ctl(pod, "doctor", status=1)
     for words, text in said.items():
-        assert not re.search(OF_MACHINES, " ".join(text.split())), words + ": " + text
+        # These pods connect from another address than they publish, so X92 can name it until a new replica's key says streaming.
+        advice = re.sub(r"(?m)^.* rule=X92 .*$", "", text)
+        assert not re.search(OF_MACHINES, " ".join(advice.split())), words + ": " + text
     for words in ("connect", "create-app web"):
         for expected in (f"@shop-pooler.{domain}:6432/", f"@shop-pooler.{domain}:6433/", f"@shop.{domain}:5432/", "sslmode=verify-full",
                          f"kubectl get secret shop-tls -n {shop.space.name}"):

@@ -104,12 +104,12 @@ def test_replica_keeps_what_the_leaders_crash_recovery_could_not_read(rig):  # n
     with open(f"{data}/pg_wal/{segment}", "r+b") as wal:
         wal.seek(offset + 2000)
         wal.write(b"\xff" * 100)
-    with open(data + "/postmaster.pid") as lock:
-        os.kill(int(lock.readline()), signal.SIGKILL)
+    # The postmaster then restarts by itself. The agent would notice the damage before a start of its own.
+    os.kill(rig.leader.sql("SELECT pid FROM pg_stat_activity WHERE backend_type = 'walwriter'")[0][0], signal.SIGKILL)
     wait_until(lambda: rig.leader.try_sql("SELECT count(*) FROM t WHERE v < 0") == [(0,)], BOUND, "the leader runs without the rows", 0.1)
     rig.start()
     keeps_its_data(rig)
-    # Another promotion of the leader would make the replica look like one that only needs a rewind.
+    # A promotion of the leader would make the replica look like one that only needs a rewind.
     rig.stop()
     rig.stop(rig.leader)
     rig.start_leader()
