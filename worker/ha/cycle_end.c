@@ -61,14 +61,22 @@ static bool map_waits(struct step *s)
 	       s->v->now_ms - m->leader.unpromoted_ms < s->set->loop_wait_ms;
 }
 
+/* After a failed base backup the directory is empty, and a file there would prevent the next one.
+ */
+static bool own_wal_file_is_due(const struct step *s)
+{
+	const struct pg_files *f = s->v->files;
+	return s->m->stray.older_data && f->valid && f->control.valid && !f->own_wal &&
+	       s->v->task == TASK_NONE && !plan_has(s, HA_TASK_START);
+}
+
 bool finish_cycle(struct step *s)
 {
 	bool leader = s->has_lock && s->v->lock == LOCK_HELD && !plan_has(s, HA_RELEASE);
 	bool map_late = map_waits(s);
 	if (s->m->stray.own_wal_refuted)
 		plan_add(s, HA_CLEAR_OWN_WAL);
-	else if (s->m->stray.older_data && s->v->files->valid && !s->v->files->own_wal &&
-		 s->v->task == TASK_NONE && !plan_has(s, HA_TASK_START))
+	else if (own_wal_file_is_due(s))
 		plan_add(s, HA_NOTE_OWN_WAL);
 	if (slots_may_run(s)) {
 		plan_add(s, HA_SYNC_SLOTS);

@@ -164,6 +164,18 @@ static void test_older_volume_of_a_lone_leader(void **state)
 	}
 }
 
+static void test_lost_wal_is_not_noted_in_a_directory_without_data(void **state)
+{
+	(void)state;
+	for (int has_data = 0; has_data < 2; has_data++) {
+		struct fx *f = racer(SYNC_QUORUM, "a", 0, "b", "");
+		f->m.stray.older_data = true;
+		f->files.control.valid = has_data;
+		fx_run(f);
+		assert_int_equal(fx_find(f, HA_NOTE_OWN_WAL) != NULL, has_data);
+	}
+}
+
 /* X350: the WAL of the last leader ends at 500, and its crash recovery takes the LSN to 1000. */
 static void test_crash_recovery_does_not_hide_older_data(void **state)
 {
@@ -543,6 +555,7 @@ int main(void)
 		cmocka_unit_test(test_restored_sync_key_with_revisions),
 		cmocka_unit_test(test_last_leader_with_older_data),
 		cmocka_unit_test(test_older_volume_of_a_lone_leader),
+		cmocka_unit_test(test_lost_wal_is_not_noted_in_a_directory_without_data),
 		cmocka_unit_test(test_crash_recovery_does_not_hide_older_data),
 		cmocka_unit_test(test_effective_tags),
 		cmocka_unit_test(test_took_over_and_was_lost),

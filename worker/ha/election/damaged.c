@@ -29,9 +29,14 @@ bool damaged_wal_bars(struct step *s)
 	if (ordered_ms == 0 || s->primary || failover_request_is_open(s))
 		return false;
 	if (check->ended_ms < ordered_ms) {
+		if (s->v->now_ms >= ordered_ms + WAL_CHECK_MS) {
+			plan_note(s, HA_LOG_WARNING,
+				"could not check the WAL that is not replayed yet within %d seconds: going on with the leader race rule=X352",
+				WAL_CHECK_MS / 1000);
+			return false;
+		}
 		plan_wake(s, ordered_ms + WAL_CHECK_MS);
-		return s->v->now_ms < ordered_ms + WAL_CHECK_MS &&
-		       plan_done(s, RULE_X352, "checking the WAL that is not replayed yet");
+		return plan_done(s, RULE_X352, "checking the WAL that is not replayed yet");
 	}
 	/* restore_command may deliver a sound copy of the segment. */
 	if (check->end_lsn == 0 || check->end_lsn >= check->received_lsn ||

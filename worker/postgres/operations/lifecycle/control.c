@@ -260,6 +260,8 @@ void seq_start_step(struct co *co)
 		CO_WAIT(co);
 		if (co->cancelled || has_lost_wal(s))
 			goto failed;
+		if (!co->ok)
+			log_warning("could not find the end of the WAL: %s", co->note);
 		s->lease_until_ms = s->lease_until(s->arg);
 	}
 	if (must_note_own_wal(s)) {
