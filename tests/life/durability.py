@@ -195,17 +195,19 @@ class Durability:
             site.sql("CHECKPOINT")
             path, offset = leader.sql(current).split()
             site.sql("SELECT pg_logical_emit_message(true, 'life', repeat('x', 30000))")
-            time.sleep(1)
-            same_segment = leader.sql(current).split()[0] == path
+            # Some commits may have been under way, so a few more are needed for one that lies in the lost WAL.
+            enough = site.ledger.acknowledged + 5
+            wait_until(lambda: site.ledger.acknowledged >= enough, SETUP_BOUND, "the application commits")
+            if leader.sql(current).split()[0] != path:
+                return False
             for host in site.nodes:
                 host.cut()
             leader.boot(agent=False)
-            if same_segment:
-                self.note(f"{leader.name} has lost {path} from byte {offset} on")
-                with open(leader.path_of(path), "r+b") as f:
-                    size = f.seek(0, 2)
-                    f.seek(int(offset))
-                    f.write(bytes(size - int(offset)))
+            self.note(f"{leader.name} has lost {path} from byte {offset} on")
+            with open(leader.path_of(path), "r+b") as f:
+                size = f.seek(0, 2)
+                f.seek(int(offset))
+                f.write(bytes(size - int(offset)))
             leader.start_agent()
             for host in self.rng.sample(site.nodes, len(site.nodes)):
                 if host is not leader:
