@@ -173,6 +173,7 @@ static void test_lost_wal_is_not_noted_in_a_directory_without_data(void **state)
 		f->files.control.valid = has_data;
 		fx_run(f);
 		assert_int_equal(fx_find(f, HA_NOTE_OWN_WAL) != NULL, has_data);
+		free(f);
 	}
 }
 
