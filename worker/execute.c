@@ -14,6 +14,7 @@
 #include "worker/postgres/operations/lifecycle/control.h"
 #include "worker/server/backup/backup.h"
 #include "worker/server/errand.h"
+#include "worker/server/former_upstream.h"
 #include "worker/server/health/commit_test.h"
 #include "worker/server/keys.h"
 #include "worker/server/cluster_ops/pg_upgrade.h"
@@ -333,6 +334,7 @@ static void pg_action(struct worker *w, const struct ha_action *a, bool awaited)
 	case HA_SET_STATE: pgctx_set_state(&w->server.pg, a->set_state.state); break;
 	case HA_SET_SSN: upkeep_set_ssn(&w->server, &a->ssn, names_of(w, a), a->name_count); break;
 	case HA_RESUME_REPLAY: errand_resume_replay(&w->server); break;
+	case HA_ASK_UPSTREAM: former_upstream_ask(&w->server); break;
 	case HA_CHECK_WAL: wal_end_check(&w->server); break;
 	case HA_SWITCH_WAL: errand_switch_wal(&w->server); break;
 	case HA_POKE_WAL: errand_poke_wal(&w->server); break;
@@ -426,6 +428,7 @@ static void one_action(struct worker *w, const struct ha_action *a, bool awaited
 	case HA_SET_ROLE:
 	case HA_SET_STATE:
 	case HA_SET_SSN:
+	case HA_ASK_UPSTREAM:
 	case HA_CHECK_WAL:
 	case HA_SWITCH_WAL:
 	case HA_POKE_WAL:

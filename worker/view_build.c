@@ -90,6 +90,7 @@ static void view_pg(const struct server *srv, struct ha_view *v)
 	v->rewind_leader_reset = srv->rewind_leader_reset;
 	v->rewind_restored = srv->rewind_restored;
 	v->crash_end = srv->crash_end;
+	v->former_upstream = srv->former_upstream.result;
 	v->wal_check = srv->wal_check.result;
 	v->rewind_fork = srv->rewind_fork;
 	v->rewind_check_again = srv->rewind_check_again;

@@ -51,6 +51,7 @@ enum ha_action_kind {
 	HA_SET_ROLE,	  /* .set_role: in memory only */
 	HA_SET_STATE,	  /* .set_state: in memory only */
 	HA_SET_SSN,	  /* .ssn, names: set synchronous_standby_names */
+	HA_ASK_UPSTREAM,  /* ask the server that the stopped standby last followed (X380) */
 	HA_CHECK_WAL,	  /* read the WAL that the standby has not replayed (X352) */
 	HA_SWITCH_WAL,	  /* begin the next WAL segment (X351) */
 	HA_POKE_WAL,	  /* write a little WAL, so that standbys report their LSN again */

@@ -432,6 +432,7 @@ struct ha_bootstrap_memory {
 	int64_t clone_failed_ms; /* when a base backup last failed: the retry waits loop_wait */
 	/* Since when the DCS has had no cluster, and since when all pods have reported (X370). */
 	int64_t new_dcs_ms, all_pods_ms;
+	int64_t upstream_asked_ms; /* when HA_ASK_UPSTREAM was last ordered (X380) */
 };
 
 /* Starts and stops of PostgreSQL. */
@@ -499,7 +500,8 @@ struct ha_stray_memory {
 	bool blocks_race;      /* its LSN may keep the leader race from having a winner */
 	struct wal_position crash_end; /* of the WAL before its crash recovery; LSN 0 = none ran */
 	bool crash_end_is_new;	       /* it has not been compared with /status yet */
-	int64_t awaited_ms; /* since when it has waited for a standby to compare it with */
+	int64_t awaited_ms;   /* since when it has waited for a standby to compare it with */
+	int64_t kept_down_ms; /* since when a standby with more WAL has delayed its start */
 };
 
 /* Whether the second site must be asked before this member begins to write (X260). */

@@ -50,6 +50,13 @@ struct ha_wal_check {
 	uint64_t record_end;   /* where an incomplete record there would end; 0 = not known */
 };
 
+/* The result of the last HA_ASK_UPSTREAM. */
+struct ha_former_upstream {
+	int64_t ended_ms;
+	uint64_t system_id; /* 0 = there is no upstream, or it has not responded */
+	char host[LIMIT_URL];
+};
+
 /* The one background task. Names for REST in ha_task_word(). */
 enum ha_task {
 	TASK_NONE = 0,
@@ -238,6 +245,7 @@ struct ha_view {
 		*rebuild_obstacle; /* why this member cannot be cloned now; NULL = it can (X271) */
 	struct wal_position crash_end; /* that the last TASK_CRASH_RECOVERY found before it ran */
 	struct ha_wal_check wal_check;
+	struct ha_former_upstream former_upstream;
 	uint64_t rewind_fork; /* where the check saw the histories part; 0 = nowhere, not known */
 	bool rewind_check_again; /* TASK_REWIND ended: it does not agree with the check (X43) */
 	unsigned slots_to_copy;	 /* logical slots that HA_SYNC_SLOTS found to be copied from the

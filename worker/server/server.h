@@ -9,6 +9,7 @@
 #include "worker/peers/peers.h"
 #include "worker/pooler/pooler.h"
 #include "worker/ha/slots/slot_drop.h"
+#include "worker/postgres/operations/lifecycle/upstream_identity.h"
 #include "worker/postgres/operations/wal/controldata_job.h"
 #include "worker/postgres/operations/wal/written_end.h"
 #include "worker/base/supervisor_client.h"
@@ -120,6 +121,13 @@ struct server {
 		struct seq_written_end written;
 		struct ha_wal_check result;
 	} wal_check;
+
+	/* former_upstream.c */
+	struct {
+		bool runs;
+		struct seq_upstream_identity ask;
+		struct ha_former_upstream result;
+	} former_upstream;
 
 	/* disk_watch.c */
 	struct disk_watch {

@@ -340,6 +340,9 @@ static void postgres_action(struct sim *s, int node, const struct ha_action *a)
 				s, "RULE", "%s resumes replay that a user paused", sim_name(node));
 		n->replay_stuck = false;
 		break;
+	case HA_ASK_UPSTREAM: /* The model has one DCS, so no server runs outside of it. */
+		n->w.upstream_asked_ms = node_clock(s, node);
+		break;
 	case HA_CHECK_WAL: /* The model's WAL is never damaged. */
 		n->w.wal_checked_ms = node_clock(s, node);
 		break;
@@ -449,6 +452,7 @@ static void one(struct sim *s, int node, const struct ha_action *a, bool awaited
 	case HA_SET_STATE:
 	case HA_SET_SSN:
 	case HA_RESUME_REPLAY:
+	case HA_ASK_UPSTREAM:
 	case HA_CHECK_WAL:
 	case HA_SWITCH_WAL:
 	case HA_POKE_WAL:

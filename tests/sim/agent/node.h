@@ -260,7 +260,7 @@ struct sim_worker {
 	uint64_t settings_version, member_hash;
 	int64_t member_ms, member_new_ms; /* written last; with something new */
 	struct wal_position crash_end;
-	int64_t wal_checked_ms;
+	int64_t wal_checked_ms, upstream_asked_ms;
 	bool rewind_twin, recovery_differs, shown_nofailover;
 	uint64_t probing_generation, probed_generation; /* asked; answered, well or badly */
 	int64_t probed_at_ms;

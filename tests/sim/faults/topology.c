@@ -34,6 +34,7 @@ void topo_view(const struct sim *s, int node, struct ha_view *v)
 	const struct sim_node *n = &s->nodes[node];
 	v->watchdog_armed = n->watchdog_armed;
 	v->watchdog_failed = watchdog_failed(s, node);
+	v->former_upstream.ended_ms = n->w.upstream_asked_ms;
 	v->wal_check.ended_ms = n->w.wal_checked_ms;
 	v->crash_end = n->w.crash_end;
 	v->rewind_twin = n->w.rewind_twin;

@@ -68,6 +68,34 @@ static bool pause_sysid_mismatch(struct step *s)
 		s, RULE_A14, "released leader key voluntarily due to the system ID mismatch");
 }
 
+/* An empty DCS may be the wrong one, after a change of scope or of a DNS name. This standby would
+ * win its leader race, although the cluster runs on elsewhere (X380). */
+static bool former_upstream_runs(struct step *s)
+{
+	const struct ha_former_upstream *upstream = &s->v->former_upstream;
+	int64_t *asked_ms = &s->m->bootstrap.upstream_asked_ms;
+	uint64_t system_id = 0;
+	if (s->pg_there || !s->v->files->standby_signal || s->standby || s->c->config_present ||
+		s->m->seen.leader[0] != '\0')
+		return false;
+	bool runs = str_to_u64(s->v->system_id, &system_id) && upstream->system_id == system_id;
+	bool pending = *asked_ms == 0 || upstream->ended_ms < *asked_ms;
+	if (*asked_ms == 0 ||
+		(runs && !pending && s->v->now_ms >= *asked_ms + s->set->loop_wait_ms)) {
+		*asked_ms = s->v->now_ms;
+		plan_add(s, HA_ASK_UPSTREAM);
+	}
+	if (runs) {
+		s->plan->log_level = HA_LOG_ERROR;
+		return plan_stuck(s, RULE_X380,
+			"not starting PostgreSQL: the DCS has no cluster, but this standby's upstream on %s still runs; check scope and the address of the DCS",
+			upstream->host);
+	}
+	return pending &&
+	       plan_done(s, RULE_X380,
+		       "the DCS has no cluster: asking whether this standby's upstream still runs");
+}
+
 /* The data directory must have the system identifier that is in /initialize (A13 to A15, S11). */
 bool rule_system_id(struct step *s)
 {
@@ -101,6 +129,8 @@ bool rule_system_id(struct step *s)
 		return false;
 	if (!s->pg_there && bootstrap_open(s))
 		return bootstrap_unclaimed(s);
+	if (former_upstream_runs(s))
+		return true;
 	if (s->pg_there && !s->primary && !s->starting) {
 		s->m->bootstrap.join_aborted = true;
 		plan_note(s, HA_LOG_ERROR,
