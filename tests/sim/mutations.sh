@@ -104,7 +104,7 @@ crash: the order to stop is repeated (A12) | worker/ha/base/facts.c | return s->
 failsafe: no map before the promotion has ended (D9) | worker/ha/cycle_end.c | m->leader.unpromoted_ms < s->set->loop_wait_ms | m->leader.unpromoted_ms < 86400000
 promote: an order taken late is waited for (X70) | worker/ha/leader/leader.c | return s->v->sql->valid && !s->paused && | return false && !s->paused &&
 task: a start waits for whom it has not to follow any more (X77) | worker/ha/postgres/task.c | if (!start || !s->starting | if (true || !start || !s->starting
-crash: a start that failed is tried again at once (X78) | worker/ha/postgres/start.c | repair_before_start(s) || start_failed_lately(s)) | repair_before_start(s) || (false && start_failed_lately(s)))
+crash: a start that failed is tried again at once (X78) | worker/ha/postgres/start.c | start_failed_lately(s)) | (false && start_failed_lately(s)))
 failsafe: a word counts by the ttl of now (X23) | worker/ha/base/facts.c | v->now_ms - v->failsafe_last_ms < v->failsafe_ttl_ms; | v->now_ms - v->failsafe_last_ms < s->set->ttl_ms;
 race: an old primary with an older timeline may lead (D4, and X1 before it) | worker/ha/election/race.c | if (tli < cluster_timeline(s->c)) { | if (false) { | worker/ha/decide.c | rule_lock_lost, | 
 race: proven divergence does not count (S9) | worker/ha/eligibility/own_data.c | return (end != 0 && my_position(s) > end) || (s->m != NULL && s->m->rewind.twin); | return false;

@@ -47,6 +47,12 @@ def overwrite(m, name, offset, data):
         f.write(data)
 
 
+def read_page(m, name, offset):
+    with open(f"{m.dir}/data/pg_wal/{name}", "rb") as f:
+        f.seek(offset)
+        return f.read(8192)
+
+
 def cut_power_and_lose_rows(c, recorded):
     leader = c.members[0]
     if not recorded:
@@ -70,6 +76,25 @@ def test_a_standby_shows_that_the_last_leader_has_lost_wal(make, mode):
         m.start()
     leader = c.wait_leader(BOUND)
     assert leader is not n0 and leader.sql(COUNT) == [(1000,)]
+
+
+@pytest.mark.parametrize("mode", ["quorum", False])
+def test_the_winner_does_not_stream_the_crash_recovery_over_its_wal(make, mode):
+    """A standby streams from the beginning of its last segment, and keeps its old upstream until it is promoted."""
+    c = three(make, mode)
+    n0 = c.members[0]
+    for m in c.others(n0):
+        m.put("pre_promote", "sleep 5")
+        m.sql("ALTER SYSTEM SET wal_retrieve_retry_interval = 100")
+        m.sql("SELECT pg_reload_conf()")
+    freeze(n0.helper("worker"))
+    name, offset = commit_rows(c)
+    commits = read_page(n0, name, offset)
+    power_off(n0)
+    overwrite(n0, name, offset, bytes(SEGMENT - offset))
+    n0.start()
+    leader = c.wait_leader(BOUND, but=n0)
+    assert read_page(leader, "00000002" + name[8:], offset) == commits
 
 
 def test_status_shows_it_and_a_restart_does_not_forget_it(make):

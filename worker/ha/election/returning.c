@@ -70,8 +70,8 @@ void returning_remember(struct step *s)
 	/* The others must not wait for a leader that has stepped down to let them take over, nor
 	 * for one whose data keeps it from leading (X350). */
 	bool stepped_down = s->m->demote.mode != 0 && s->m->demote.mode != DEMOTE_SHUTDOWN;
-	bool lost_wal =
-		s->m->stray.older_data || (s->unlocked && s->v->sql->valid && lost_wal_bars(s));
+	bool lost_wal = s->m->stray.older_data || s->m->stray.kept_down_ms != 0 ||
+			(s->unlocked && s->v->sql->valid && lost_wal_bars(s));
 	if (leader_renews_its_key(s) || receives || leads || stepped_down || lost_wal)
 		t->returning = RETURNING_NO;
 }

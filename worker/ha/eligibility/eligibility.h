@@ -45,6 +45,7 @@ void lost_wal_recovery_ended(struct step *s);
 void lost_wal_forget(struct ha_memory *m);
 void lost_wal_remember(struct step *s);
 bool lost_wal_bars(const struct step *s);
+bool lost_wal_delays_start(struct step *s);    /* after crash recovery */
 bool lost_wal_shown_by_peer(struct step *s);   /* after the poll of the leader race */
 bool lost_wal_standby_awaited(struct step *s); /* whose LSN could show it */
 

@@ -59,13 +59,53 @@ void lost_wal_recovery_ended(struct step *s)
 {
 	s->m->stray.crash_end = s->v->crash_end;
 	s->m->stray.crash_end_is_new = true;
-	s->m->stray.awaited_ms = 0;
+	s->m->stray.awaited_ms = s->m->stray.kept_down_ms = 0;
 }
 
 void lost_wal_forget(struct ha_memory *m)
 {
 	m->stray.crash_end = (struct wal_position){ 0 };
 	m->stray.older_data = false;
+	m->stray.kept_down_ms = 0;
+}
+
+/* A standby whose member key shows WAL that this member lacks. It proves nothing while another
+ * member writes that timeline. */
+static const struct member *standby_ahead(const struct step *s)
+{
+	const struct wal_position *end = &s->m->stray.crash_end;
+	const struct member *ahead = NULL;
+	for (unsigned i = 0; end->lsn != 0 && i < s->c->member_count; i++) {
+		const struct member *m = &s->c->members[i];
+		if (m->timeline != end->timeline || str_eq(m->name, s->v->name))
+			continue;
+		if (str_eq(m->role, "primary") || str_eq(m->role, "master"))
+			return NULL;
+		if (m->xlog_location > end->lsn)
+			ahead = m;
+	}
+	return ahead;
+}
+
+/* A standby that still has this member as its upstream would stream from the beginning of its last
+ * segment. That overwrites commits in its pg_wal with the records of the crash recovery, even just
+ * before its promotion. Within ttl it leads, follows another member, or has no upstream. */
+bool lost_wal_delays_start(struct step *s)
+{
+	struct ha_stray_memory *m = &s->m->stray;
+	const struct member *ahead = s->has_lock || s->standby ? NULL : standby_ahead(s);
+	if (ahead == NULL)
+		return false;
+	if (commits_exist_elsewhere(s))
+		found(s, ahead->name, ahead->xlog_location);
+	if (m->kept_down_ms == 0)
+		m->kept_down_ms = s->v->now_ms;
+	if (s->v->now_ms >= m->kept_down_ms + s->set->ttl_ms)
+		return false;
+	plan_wake(s, s->v->now_ms + LOOK_MS);
+	return plan_done(s, RULE_X350,
+		"not starting PostgreSQL for up to %d seconds: %s has WAL that this member has lost, and must not stream from it",
+		(int)(s->set->ttl_ms / 1000), ahead->name);
 }
 
 void lost_wal_remember(struct step *s)

@@ -39,7 +39,8 @@ bool recover_as_standby(struct step *s)
 	} else {
 		if (rewind_check_wanted(s))
 			rewind_trigger(s);
-		if (rewind_step(s) || repair_before_start(s) || start_failed_lately(s))
+		if (lost_wal_delays_start(s) || rewind_step(s) || repair_before_start(s) ||
+			start_failed_lately(s))
 			return true;
 		if (s->has_lock) {
 			role = PG_ROLE_STANDBY_LEADER;
@@ -249,7 +250,8 @@ bool rule_after_demotion(struct step *s)
 	if (pg_control_shows_crash(&s->v->files->control) && s->v->can_rewind &&
 		!pg_files_are_unstarted_copy(s->v->files) && plan_crash_recovery(s))
 		return true;
-	if (rewind_step(s) || waits_for_promotion(s) || lets_successor_go_first(s))
+	if (lost_wal_delays_start(s) || rewind_step(s) || waits_for_promotion(s) ||
+		lets_successor_go_first(s))
 		return true;
 	char target[LIMIT_NAME];
 	if (!follow_target(s, target))

@@ -83,15 +83,17 @@ static bool check_is_owed(const struct step *s)
 
 /* The check may lack a login, and /history a row. A standby may also need the leader's WAL before
  * it accepts connections. The leader notices if such a server has diverged after all (X281). */
-static bool waited_in_vain(const struct step *s)
+static bool waited_in_vain(const struct step *s, const struct member *leader, int64_t timeline)
 {
 	const struct ha_upstream_hold *h = &s->m->rewind.hold;
 	bool soon_known = s->v->sql->valid ? s->v->sql->wal_end_unknown
 					   : pg_control_shows_crash(&s->v->files->control);
 	int64_t since_ms = s->starting ? s->v->state_since_ms : h->since_ms;
-	/* On a busy machine loop_wait can pass before the check has had its turn. */
-	int64_t limit_ms =
-		s->v->sql->valid && check_is_owed(s) ? s->set->ttl_ms : s->set->loop_wait_ms;
+	/* On a busy machine loop_wait can pass before the check has had its turn, or before a
+	 * starting standby shows the WAL that streaming would overwrite (X350). */
+	bool slow = s->v->sql->valid ? check_is_owed(s)
+				     : s->starting && leader_may_lead_again(s, leader, timeline);
+	int64_t limit_ms = slow ? s->set->ttl_ms : s->set->loop_wait_ms;
 	return h->timeline != 0 && !soon_known && s->v->now_ms - since_ms >= limit_ms;
 }
 
@@ -121,7 +123,7 @@ enum upstream_hold upstream_hold(const struct step *s)
 	bool copied = !s->v->sql->valid && (s->v->files->backup_label || rewound_for_leader(s));
 	bool behind = known && leader_has(s, leader, timeline, lsn) &&
 		      !lsn_proves_nothing(s, leader, timeline, lsn);
-	if (on_its_timeline || follows || copied || behind || waited_in_vain(s))
+	if (on_its_timeline || follows || copied || behind || waited_in_vain(s, leader, timeline))
 		return HOLD_NONE;
 	return HOLD_UNCHECKED;
 }
