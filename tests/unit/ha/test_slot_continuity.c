@@ -16,7 +16,8 @@ static void test_fate(void **state)
 	} rows[] = {
 		{ "same timeline", { "old", 4, 900 }, .fate = SLOT_CONTINUES },
 		{ "up to the fork", { "old", 3, 200 }, .fate = SLOT_CONTINUES },
-		{ "past the fork", { "old", 3, 201 }, .fate = SLOT_DIVERGED },
+		{ "a client that adds 1", { "old", 3, 201 }, .fate = SLOT_CONTINUES },
+		{ "past the fork", { "old", 3, 208 }, .fate = SLOT_DIVERGED },
 		{ "past an earlier fork", { "old", 1, 150 }, .fate = SLOT_DIVERGED },
 		{ "abandoned timeline", { "old", 2, 50 }, .fate = SLOT_DIVERGED },
 		{ "history not read", { "old", 2, 50 }, .unread = true, .fate = SLOT_UNDECIDED },
@@ -79,9 +80,25 @@ static void test_slot_in_new_data(void **state)
 	assert_int_equal(slot_fate(&r, &p, 900, false), SLOT_CONTINUES);
 }
 
+static void test_unwritten_lsn(void **state)
+{
+	enum { SEGMENT = 1 << 20, FLUSHED = 3 * SEGMENT + 800 };
+	static const struct {
+		uint64_t confirmed;
+		bool unwritten;
+	} rows[] = { { 0, false }, { FLUSHED, false }, { FLUSHED + 1, false },
+		{ FLUSHED + 8, true }, { 4 * SEGMENT, false }, { 4 * SEGMENT + 1, false },
+		{ 4 * SEGMENT + 96, true }, { 5 * SEGMENT, true } };
+	(void)state;
+	for (unsigned i = 0; i < ARRAY_LEN(rows); i++) {
+		if (slot_lsn_is_unwritten(rows[i].confirmed, FLUSHED, SEGMENT) != rows[i].unwritten)
+			fail_msg("row %u", i);
+	}
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = { cmocka_unit_test(test_fate),
-		cmocka_unit_test(test_slot_in_new_data) };
+		cmocka_unit_test(test_slot_in_new_data), cmocka_unit_test(test_unwritten_lsn) };
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -3,6 +3,19 @@
 
 #include "common/core/str.h"
 
+#define RECORD_ALIGNMENT 8
+
+/* Some clients confirm the LSN after the last one that they have received. */
+static bool is_past(uint64_t confirmed_lsn, uint64_t wal_end)
+{
+	return confirmed_lsn >= wal_end + RECORD_ALIGNMENT;
+}
+
+static uint64_t timeline_begin(const struct slot_primary *p)
+{
+	return p->history_count > 0 ? p->history[p->history_count - 1].lsn : 0;
+}
+
 bool slot_place_is_here(const struct slot_place *place, const struct slot_primary *p)
 {
 	return place->timeline == p->timeline && str_eq(place->system_id, p->c->init);
@@ -55,7 +68,7 @@ static enum slot_fate position_fate(const struct slot_record *r, const struct sl
 		return SLOT_UNDECIDED;
 	for (unsigned i = 0; i < p->history_count; i++) {
 		if (p->history[i].timeline == at->timeline)
-			return at->lsn <= p->history[i].lsn ? SLOT_CONTINUES : SLOT_DIVERGED;
+			return is_past(at->lsn, p->history[i].lsn) ? SLOT_DIVERGED : SLOT_CONTINUES;
 	}
 	return SLOT_DIVERGED;
 }
@@ -74,8 +87,23 @@ enum slot_fate slot_fate(const struct slot_record *r, const struct slot_primary 
 		return SLOT_UNDECIDED;
 	/* PostgreSQL may have finished its copy of a failover slot just before the promotion. Such
 	 * a copy begins on an earlier timeline, which a new slot cannot. */
-	uint64_t timeline_begin = p->history_count > 0 ? p->history[p->history_count - 1].lsn : 0;
-	return restart_lsn >= timeline_begin ? SLOT_DIVERGED : SLOT_CONTINUES;
+	return restart_lsn >= timeline_begin(p) ? SLOT_DIVERGED : SLOT_CONTINUES;
+}
+
+bool slot_awaits_consumer(const struct slot_record *r, const struct slot_primary *p)
+{
+	return p->history_known && p->history_count > 0 && r->consumed.lsn != 0 &&
+	       !is_past(r->consumed.lsn, timeline_begin(p));
+}
+
+/* The record that switches segments ends where the next segment begins. A walsender can read it
+ * before the rest of the old segment is flushed. */
+bool slot_lsn_is_unwritten(uint64_t confirmed_lsn, uint64_t flush_lsn, uint32_t segment_bytes)
+{
+	bool after_switch = segment_bytes != 0 &&
+			    confirmed_lsn % segment_bytes < RECORD_ALIGNMENT &&
+			    confirmed_lsn - flush_lsn < segment_bytes;
+	return is_past(confirmed_lsn, flush_lsn) && !after_switch;
 }
 
 const char *slot_loss_cause(const struct slot_record *r, const struct cluster *c, int64_t timeline)

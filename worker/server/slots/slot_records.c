@@ -233,14 +233,18 @@ static bool confirms_unwritten_wal(
 	struct server *srv, struct known_slot *e, const struct pg_slot *slot)
 {
 	const struct pg_sql *f = &srv->probe.facts;
+	const struct slot_primary primary = primary_of(srv);
+	uint32_t segment_bytes = srv->files.control.wal_segment_size;
 	if (f->flush_lsn == 0 ||
 		(e->ahead_lsn != 0 && (e->diverged || f->asked_at_ms == e->ahead_ms)))
 		return e->diverged && e->ahead_lsn != 0;
-	if (e->ahead_lsn > f->flush_lsn)
+	if (slot_lsn_is_unwritten(e->ahead_lsn, f->flush_lsn, segment_bytes))
 		return true;
 	/* Even a healthy slot can seem to be ahead, because a query reads the end of WAL and the
 	 * slots at different moments. So compare this LSN with the next query's end of WAL. */
-	e->ahead_lsn = slot->confirmed_flush_lsn > f->flush_lsn ? slot->confirmed_flush_lsn : 0;
+	bool ahead = slot_awaits_consumer(&e->record, &primary) &&
+		     slot_lsn_is_unwritten(slot->confirmed_flush_lsn, f->flush_lsn, segment_bytes);
+	e->ahead_lsn = ahead ? slot->confirmed_flush_lsn : 0;
 	e->ahead_ms = f->asked_at_ms;
 	if (e->ahead_lsn != 0) {
 		slots_look_again(srv);

@@ -33,12 +33,13 @@ enum column { COL_NAME, COL_LIMIT, COL_AHEAD, COL_MOVED, COL_DECODED };
  * command. Only the first session counts, because a later one rightly resumes on the new timeline.
  * So a session is not judged if another one may have come and gone since the last look, which was
  * $3 milliseconds ago. The last two columns say whether the slot has moved past the limit although
- * no session streams from it, and how many transactions it has decoded. */
+ * no session streams from it, and how many transactions it has decoded. Some clients add 1 to their
+ * LSN, and no record ends less than 8 bytes after another. */
 #define LOOK_SQL(decoded)                                                                           \
 	"SELECT name, CASE WHEN standby THEN known WHEN ahead OR (start IS NULL AND confirmed > 0)" \
 	" THEN fork ELSE 0 END, CASE WHEN ahead AND NOT standby THEN start END,"                    \
 	" NOT standby AND start IS NULL AND confirmed > fork, " decoded                             \
-	" FROM (SELECT *, start - '0/0' > fork AND is_first AS ahead"                               \
+	" FROM (SELECT *, start - '0/0' >= fork + 8 AND is_first AS ahead"                          \
 	" FROM (SELECT w.name, w.known, s.confirmed_flush_lsn - '0/0' AS confirmed,"                \
 	" pg_catalog.pg_is_in_recovery() AS standby,"                                               \
 	" LEAST(w.known, pg_catalog.pg_last_wal_replay_lsn() - '0/0') AS fork,"                     \
