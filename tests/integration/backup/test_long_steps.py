@@ -10,9 +10,10 @@ from basics.terminal import OnTerminal
 from basics.util import wait_until
 
 # While the file "slow" exists, a backup or a restore first copies a megabyte each second. With "slow-fetch", n1 gets its WAL slowly.
+# Without fetch.hurried it does not skip that slow archive for a new leader.
 SLOW = """#!/bin/sh
 case " $* " in *" backup "*|*" restore "*) while [ -e {work}/slow ]; do head -c 200000 /dev/zero >/dev/null; sleep 0.2; done ;; esac
-case "$PWD $*" in */n1/data\\ *RECOVERYXLOG*) [ ! -e {work}/slow-fetch ] || sleep 10 ;; esac
+case "$PWD $*" in */n1/data\\ *RECOVERYXLOG*) [ ! -e {work}/slow-fetch ] || {{ rm -f {work}/rn1/it.n1/fetch.hurried; sleep 10; }} ;; esac
 exec {real} "$@"
 """
 

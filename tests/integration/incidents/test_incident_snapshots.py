@@ -177,7 +177,9 @@ def test_the_commits_of_later_timelines_can_be_reached_after_a_return(work):
             m.power_off()
         for m in pair:
             copy_tree(m.disk + "/snapshot", m.disk + "/var/lib")
-            m.reboot()
+        # The replica would replay the archive, get ahead, and lead with the true history.
+        first.reboot()
+        wait_until(lambda: first.members().get(first.name, ("", ""))[0] == "Leader", BOUND, "node1 leads alone", every=1)
         advice = f"pgregent init --from-backup with --timeline {int(last[:8], 16)} "
         wait_until(lambda: advice in status_words(first), BOUND, lambda: status_words(first), every=1)
         copy.init_cluster("--from-backup", repository, "--timeline", str(int(last[:8], 16)))
