@@ -1,12 +1,14 @@
 /* See preload.h. */
 #include "worker/postgres/config/preload.h"
 
+#include "common/core/clock.h"
 #include "common/core/log.h"
 #include "common/model/commit_module.h"
 #include "common/status/server_version.h"
 #include "worker/postgres/operations/lifecycle/control.h"
 
-#define SQL_MS 3000
+#define BUSY_MS 10
+#define SQL_MS	3000
 
 /* A restart brings what the files say, and the library $1. Where libraries are looked for
  * elsewhere, too, nothing is said. */
@@ -58,6 +60,12 @@ void seq_preload_step(struct co *co)
 		CO_RETURN(co, false,
 			"the program postgres is version %d and the data is of version %d, PostgreSQL would not start",
 			installed_major(co), s->p->major);
+	/* The worker's own statements use this connection too, and would make the checks fail. */
+	s->until_ms = clock_boot_ms() + SQL_MS;
+	while (pgc_busy(&s->p->sql) && clock_boot_ms() < s->until_ms && !co->cancelled) {
+		co_sleep(co, BUSY_MS);
+		CO_WAIT(co);
+	}
 	pgctx_params_local(s->p, &s->p->sql, "3000");
 	ask_missing(co, s->p);
 	CO_WAIT(co);

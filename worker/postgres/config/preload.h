@@ -9,6 +9,8 @@
 struct seq_preload {
 	struct co co;
 	struct pgctx *p;
-	struct seq_tls_files tls; /* private */
+	/* private */
+	struct seq_tls_files tls;
+	int64_t until_ms;
 };
 void seq_preload_step(struct co *co);
