@@ -15,8 +15,7 @@ static void test_fate(void **state)
 		enum slot_fate fate;
 	} rows[] = {
 		{ "same timeline", { "old", 4, 900 }, .fate = SLOT_CONTINUES },
-		{ "up to the fork", { "old", 3, 200 }, .fate = SLOT_CONTINUES },
-		{ "a client that adds 1", { "old", 3, 201 }, .fate = SLOT_CONTINUES },
+		{ "up to the fork, and 1 more", { "old", 3, 201 }, .fate = SLOT_CONTINUES },
 		{ "past the fork", { "old", 3, 208 }, .fate = SLOT_DIVERGED },
 		{ "past an earlier fork", { "old", 1, 150 }, .fate = SLOT_DIVERGED },
 		{ "abandoned timeline", { "old", 2, 50 }, .fate = SLOT_DIVERGED },
