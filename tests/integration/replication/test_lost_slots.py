@@ -191,34 +191,44 @@ def test_a_consumer_that_rightly_begins_on_the_new_timeline_keeps_its_slot(work,
 
 
 @contextlib.contextmanager
-def confirming(m, name, lsn):
-    """A consumer that confirms this LSN, whatever it has received."""
+def confirming(m, name):
+    """Yields a function with which a consumer confirms an LSN that many bytes past the end of WAL, whatever it has received."""
+    def confirm(excess):
+        lsn = m.sql("SELECT (pg_current_wal_flush_lsn() - '0/0')::bigint")[0][0] + excess
+        cursor.send_feedback(write_lsn=lsn, flush_lsn=lsn, force=True)
+        return lsn
+
     with contextlib.closing(connect(m, connection_factory=psycopg2.extras.LogicalReplicationConnection)) as conn:
         cursor = conn.cursor()
         cursor.start_replication(slot_name=name)
-        cursor.send_feedback(write_lsn=lsn, flush_lsn=lsn, force=True)
-        yield
+        yield confirm
 
 
-def test_only_a_failover_can_put_a_consumer_ahead_of_the_primary(work):
+def test_a_consumer_that_has_read_from_this_primary_is_not_ahead_of_it(work):
     """A healthy consumer confirms the end of a segment before its switch is flushed. Some clients also add to the LSN."""
     c = Cluster(work, 2, member=FastMember, ttl=10, retry_timeout=3, postgresql=LOGICAL, slots=defined("orders"))
     n0, n1 = c.members
-    end_of_wal = "SELECT (pg_current_wal_flush_lsn() - '0/0')::bigint"
+
+    def write_and_wait():
+        n0.sql("CREATE TEMP TABLE t ()")
+        (flushed,), = n0.sql("SELECT pg_current_wal_flush_lsn() - '0/0'")
+        wait_until(lambda: c.store.json("status")["optime"] >= flushed, BOUND, "an HA cycle")
+
     try:
         c.start()
         copied(c, n0, n1, "orders")
         n0.sql("SELECT pg_create_logical_replication_slot('eager', '%s')" % PLUGIN)
-        lsn = n0.sql(end_of_wal)[0][0] + 5000000
-        with confirming(n0, "eager", lsn):
-            for _ in range(3):
-                n0.sql("CREATE TEMP TABLE t ()")
-                (flushed,), = n0.sql(end_of_wal)
-                wait_until(lambda flushed=flushed: c.store.json("status")["optime"] >= flushed, BOUND, "an HA cycle")
+        with confirming(n0, "eager") as confirm:
+            for excess in (0, 0, 0, 5000000):
+                lsn = confirm(excess)
+                write_and_wait()
+            write_and_wait()
+            write_and_wait()
             assert n0.sql("SELECT active FROM pg_replication_slots WHERE confirmed_flush_lsn - '0/0' = %d" % lsn) == [(True,)]
         n0.kill_all()
         wait_until(n1.is_primary, BOUND, "n1 leads")
-        with confirming(n1, "orders", n1.sql(end_of_wal)[0][0] + 5000000):
+        with confirming(n1, "orders") as confirm:
+            confirm(5000000)
             is_lost(c, n1, "orders", "")
     finally:
         c.stop()

@@ -11,11 +11,6 @@ static bool is_past(uint64_t confirmed_lsn, uint64_t wal_end)
 	return confirmed_lsn >= wal_end + RECORD_ALIGNMENT;
 }
 
-static uint64_t timeline_begin(const struct slot_primary *p)
-{
-	return p->history_count > 0 ? p->history[p->history_count - 1].lsn : 0;
-}
-
 bool slot_place_is_here(const struct slot_place *place, const struct slot_primary *p)
 {
 	return place->timeline == p->timeline && str_eq(place->system_id, p->c->init);
@@ -87,13 +82,8 @@ enum slot_fate slot_fate(const struct slot_record *r, const struct slot_primary 
 		return SLOT_UNDECIDED;
 	/* PostgreSQL may have finished its copy of a failover slot just before the promotion. Such
 	 * a copy begins on an earlier timeline, which a new slot cannot. */
-	return restart_lsn >= timeline_begin(p) ? SLOT_DIVERGED : SLOT_CONTINUES;
-}
-
-bool slot_awaits_consumer(const struct slot_record *r, const struct slot_primary *p)
-{
-	return p->history_known && p->history_count > 0 && r->consumed.lsn != 0 &&
-	       !is_past(r->consumed.lsn, timeline_begin(p));
+	uint64_t timeline_begin = p->history_count > 0 ? p->history[p->history_count - 1].lsn : 0;
+	return restart_lsn >= timeline_begin ? SLOT_DIVERGED : SLOT_CONTINUES;
 }
 
 /* The record that switches segments ends where the next segment begins. A walsender can read it

@@ -56,9 +56,6 @@ enum slot_fate {
  * server lacked the slot when it became the primary, or since. */
 enum slot_fate slot_fate(const struct slot_record *r, const struct slot_primary *p,
 	uint64_t restart_lsn, bool was_absent);
-/* Whether the consumer has confirmed nothing since this primary was promoted. Only such a consumer
- * can have WAL that the primary lacks. */
-bool slot_awaits_consumer(const struct slot_record *r, const struct slot_primary *p);
 /* Whether a consumer cannot have got that LSN from a primary with this end of WAL. */
 bool slot_lsn_is_unwritten(uint64_t confirmed_lsn, uint64_t flush_lsn, uint32_t segment_bytes);
 /* Whether a restore or a major upgrade has replaced the data since then. */

@@ -219,7 +219,7 @@ static bool note_missing(const struct server *srv, struct known_slot *e, bool ha
 	e->lost = true;
 	e->diverged = e->resumed_ahead = false;
 	e->ahead_lsn = r->resume_limit = 0;
-	e->dropping_ms = 0;
+	e->dropping_ms = e->read_timeline = 0;
 	if (has_placeholder || !slot_records_blocks(srv, &e->record))
 		r->missing = slot_place_at(srv->store->c->init, srv->probe.facts.timeline, 0);
 	return slot_records_blocks(srv, &e->record) || (r->inherited && !r->physical) ||
@@ -228,7 +228,7 @@ static bool note_missing(const struct server *srv, struct known_slot *e, bool ha
 
 /* Returns true if the slot's confirmed_flush_lsn is past this primary's end of WAL. That happens
  * when a failover loses WAL that the consumer has already received, and the consumer then
- * reconnects and confirms its last LSN. */
+ * reconnects and confirms its last LSN. One that has read from this slot here cannot be ahead. */
 static bool confirms_unwritten_wal(
 	struct server *srv, struct known_slot *e, const struct pg_slot *slot)
 {
@@ -242,8 +242,12 @@ static bool confirms_unwritten_wal(
 		return true;
 	/* Even a healthy slot can seem to be ahead, because a query reads the end of WAL and the
 	 * slots at different moments. So compare this LSN with the next query's end of WAL. */
-	bool ahead = slot_awaits_consumer(&e->record, &primary) &&
+	bool known = !e->lost && slot_place_is_here(&e->record.consumed, &primary);
+	bool moved = !known || slot->confirmed_flush_lsn != e->record.consumed.lsn;
+	bool ahead = moved && e->read_timeline != primary.timeline &&
 		     slot_lsn_is_unwritten(slot->confirmed_flush_lsn, f->flush_lsn, segment_bytes);
+	if (known && moved && !ahead && slot->active)
+		e->read_timeline = primary.timeline;
 	e->ahead_lsn = ahead ? slot->confirmed_flush_lsn : 0;
 	e->ahead_ms = f->asked_at_ms;
 	if (e->ahead_lsn != 0) {

@@ -22,6 +22,8 @@ struct known_slot {
 	int64_t dropping_ms; /* when the agent decided to drop it; 0 = it has not */
 	/* Of the name of its database, when the slot last was as declared. */
 	uint64_t database_hash;
+	/* The timeline on which its consumer was seen to confirm this primary's WAL; 0 = none. */
+	int64_t read_timeline;
 	/* The slot's confirmed_flush_lsn, if that LSN was past the end of WAL. Otherwise 0. */
 	uint64_t ahead_lsn;
 	int64_t ahead_ms; /* start time of the query that read ahead_lsn */
