@@ -55,6 +55,7 @@ struct ha_former_upstream {
 	int64_t ended_ms;
 	uint64_t system_id; /* 0 = there is no upstream, or it has not responded */
 	char host[LIMIT_URL];
+	char doubt[200]; /* why an upstream that may run could not be asked */
 };
 
 /* The one background task. Names for REST in ha_task_word(). */

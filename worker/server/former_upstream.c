@@ -1,6 +1,7 @@
 /* See former_upstream.h. Worker process. */
 #include "worker/server/former_upstream.h"
 
+#include <stdio.h>
 #include <string.h>
 
 #include "common/core/clock.h"
@@ -10,12 +11,15 @@ static void on_asked(struct co *co, void *arg)
 {
 	struct server *srv = arg;
 	struct ha_former_upstream *result = &srv->former_upstream.result;
-	if (!co->result_ok)
+	const struct seq_upstream_identity *ask = &srv->former_upstream.ask;
+	if (co->result_ok && ask->system_id == 0)
 		log_info("no former upstream of this standby responds: %s", co->result_text);
 	srv->former_upstream.runs = false;
 	result->ended_ms = clock_boot_ms();
-	result->system_id = srv->former_upstream.ask.system_id;
-	memcpy(result->host, srv->former_upstream.ask.host, sizeof(result->host));
+	result->system_id = ask->system_id;
+	memcpy(result->host, ask->upstream.host, sizeof(result->host));
+	snprintf(result->doubt, sizeof(result->doubt), "%.*s", (int)sizeof(result->doubt) - 1,
+		co->result_ok ? "" : co->result_text);
 	turn_want(srv->g, "former upstream");
 }
 

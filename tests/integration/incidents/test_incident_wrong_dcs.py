@@ -43,3 +43,20 @@ def test_a_copy_without_primary_conninfo_becomes_a_cluster(strayed):
         f.write(text)
         f.truncate()
     wait_until(replica.is_primary, BOUND, "n1 leads")
+
+
+@pytest.mark.parametrize("cause", ["login", "configuration"])
+def test_it_stays_down_while_it_cannot_ask(make, cause):
+    c, _ = start(make, 2)
+    replica = c.members[1]
+    stop(replica)
+    edit_file(replica, "scope: it", "scope: other")
+    if cause == "login":
+        edit_file(replica, "username: replicator", "username: other")
+    else:
+        with open(replica.dir + "/data/postgresql.conf", "a") as f:
+            f.write("no_such_setting = 1\n")
+    replica.start()
+    wait_until(lambda: "upstream may still run" in replica.proc.text() or replica.is_primary(), BOUND, "n1 has decided")
+    assert replica.try_sql("SELECT 1") is None
+    assert ('"other"' if cause == "login" else "postgres -C") in replica.proc.text()

@@ -79,18 +79,23 @@ static bool former_upstream_runs(struct step *s)
 		s->m->seen.leader[0] != '\0')
 		return false;
 	bool runs = str_to_u64(s->v->system_id, &system_id) && upstream->system_id == system_id;
+	bool held = runs || upstream->doubt[0] != '\0';
 	bool pending = *asked_ms == 0 || upstream->ended_ms < *asked_ms;
 	if (*asked_ms == 0 ||
-		(runs && !pending && s->v->now_ms >= *asked_ms + s->set->loop_wait_ms)) {
+		(held && !pending && s->v->now_ms >= *asked_ms + s->set->loop_wait_ms)) {
 		*asked_ms = s->v->now_ms;
 		plan_add(s, HA_ASK_UPSTREAM);
 	}
-	if (runs) {
+	if (held)
 		s->plan->log_level = HA_LOG_ERROR;
+	if (runs)
 		return plan_stuck(s, RULE_X380,
 			"not starting PostgreSQL: the DCS has no cluster, but this standby's upstream on %s still runs; check scope and the address of the DCS",
 			upstream->host);
-	}
+	if (held)
+		return plan_stuck(s, RULE_X380,
+			"not starting PostgreSQL: the DCS has no cluster, and this standby's upstream may still run: %s",
+			upstream->doubt);
 	return pending &&
 	       plan_done(s, RULE_X380,
 		       "the DCS has no cluster: asking whether this standby's upstream still runs");

@@ -49,13 +49,14 @@ void seq_identify_step(struct co *co)
 	struct seq_identify *s = (struct seq_identify *)co;
 	char sql[64];
 	CO_BEGIN(co);
-	s->refused = false;
+	s->responded = s->refused = false;
 	buf_done(&s->history);
 	s->history = (struct buf)BUF_INIT(LIMIT_HISTORY_TEXT);
 	if (!identify_configure(s->p, s->conn, s->member))
 		CO_RETURN(co, false, "connection parameters are too long");
 	co_sql(co, s->conn, "IDENTIFY_SYSTEM", NULL, 0, SQL_MS);
 	CO_WAIT(co);
+	s->responded = co->ok || co->sqlstate[0] != '\0';
 	/* Class 57 is a server that starts or stops. */
 	s->refused = !co->ok && !co->cancelled && co->sqlstate[0] != '\0' &&
 		     !str_starts(co->sqlstate, "57");

@@ -8,7 +8,8 @@ struct seq_identify {
 	struct pgc *conn; /* stays open for the caller */
 	const struct pg_target *member;
 	/* results */
-	bool refused; /* the server runs, and rejected the login */
+	bool responded; /* PostgreSQL sent a result or an error */
+	bool refused;	/* the server runs, and rejected the login */
 	char system_id[32];
 	int64_t timeline;
 	uint64_t lsn;

@@ -6,23 +6,17 @@
 #include "common/core/str.h"
 #include "worker/postgres/client/conninfo.h"
 
-#define SQL_MS 5000
-
 /* Only the address comes from the setting, because its password file may be gone. */
-static bool configure(struct seq_upstream_identity *s)
+static bool take_address(const char *conninfo, struct pg_target *out)
 {
 	struct conninfo *words = calloc(1, sizeof(*words));
-	struct pgc_params params = { .count = 0 };
-	bool ok = words != NULL && conninfo_parse(s->setting.value, words);
+	bool ok = words != NULL && conninfo_parse(conninfo, words);
 	const char *host = ok ? conninfo_get(words, "host") : NULL;
 	const char *port = ok ? conninfo_get(words, "port") : NULL;
-	ok = host != NULL && str_copy(s->host, sizeof(s->host), host) &&
-	     pgctx_params_remote(
-		     s->p, &s->repl, "replication", "", host, port != NULL ? port : "5432") &&
-	     pgc_params_copy(&params, &s->repl.params) &&
-	     pgc_params_set(&params, "replication", "true") &&
-	     pgc_params_set(&params, "options", NULL) && pgc_configure(&s->repl, &params);
-	pgc_params_done(&params);
+	if (ok && host == NULL)
+		host = conninfo_get(words, "hostaddr");
+	ok = ok && str_copy(out->host, sizeof(out->host), host != NULL ? host : "") &&
+	     str_copy(out->port, sizeof(out->port), port != NULL ? port : "5432");
 	free(words);
 	return ok;
 }
@@ -37,16 +31,17 @@ void seq_upstream_identity_step(struct co *co)
 	CO_WAIT(co);
 	if (!co->ok)
 		CO_RETURN(co, false, "%s", co->note);
+	if (!take_address(s->setting.value, &s->upstream))
+		CO_RETURN(co, false, "primary_conninfo is not valid");
+	if (s->upstream.host[0] == '\0')
+		CO_RETURN(co, true, "primary_conninfo names no host");
 	pgc_init(&s->repl, s->p->loop, "former upstream");
-	if (!configure(s)) {
-		pgc_done(&s->repl);
-		CO_RETURN(co, false, "primary_conninfo names no host");
-	}
-	co_sql(co, &s->repl, "IDENTIFY_SYSTEM", NULL, 0, SQL_MS);
+	s->identify = (struct seq_identify){ .p = s->p, .conn = &s->repl, .member = &s->upstream };
+	co_call(co, &s->identify.co, seq_identify_step);
 	CO_WAIT(co);
-	bool known = co->ok && PQntuples(co->res) == 1 &&
-		     str_to_u64(PQgetvalue(co->res, 0, 0), &s->system_id);
+	buf_done(&s->identify.history);
 	pgc_done(&s->repl);
-	CO_RETURN(co, known, "%s: %s", s->host, co->note);
+	bool known = str_to_u64(s->identify.system_id, &s->system_id) || !s->identify.responded;
+	CO_RETURN(co, known, "%s: %s", s->upstream.host, co->note);
 	CO_END(co);
 }

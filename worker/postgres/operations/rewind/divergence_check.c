@@ -13,6 +13,7 @@
 #include "common/core/str.h"
 #include "common/core/ipc/supervisor_contract.h"
 #include "common/model/history.h"
+#include "worker/postgres/operations/identify.h"
 #include "worker/postgres/operations/rewind/branch.h"
 #include "worker/postgres/operations/rewind/waldump.h"
 
@@ -59,19 +60,6 @@ static void run_waldump(struct seq_divergence_check *s, uint64_t start_lsn, cons
 		co_job(&s->part, "pg_waldump", &cmd, JOB_KEEP_STDOUT, 30000, 1000);
 	else
 		co_wake(&s->part, co_ticket(&s->part), false, "path of pg_waldump is too long");
-}
-
-static bool replication_params(struct seq_divergence_check *s)
-{
-	struct pgctx *p = s->p;
-	struct pgc_params c = { .count = 0 };
-	bool ok = pgctx_params_remote(
-			  p, &s->repl, "replication", "", s->leader.host, s->leader.port) &&
-		  pgc_params_copy(&c, &s->repl.params) &&
-		  pgc_params_set(&c, "replication", "true") &&
-		  pgc_params_set(&c, "options", NULL) && pgc_configure(&s->repl, &c);
-	pgc_params_done(&c);
-	return ok;
 }
 
 /* After FILES_HISTORY: is our timeline another branch than the leader's of that number? PostgreSQL
@@ -157,7 +145,7 @@ static void source_step(struct co *co)
 	char sql[64];
 	CO_BEGIN(co);
 	if (!pgctx_params_remote(p, &p->remote, "rewind", "", s->leader.host, s->leader.port) ||
-		!replication_params(s))
+		!identify_configure(s->p, &s->repl, &s->leader))
 		CO_RETURN(co, false, "connection parameters");
 	co_sql(co, &p->remote, "SELECT pg_catalog.pg_is_in_recovery()", NULL, 0, SQL_MS);
 	CO_WAIT(co);
