@@ -39,6 +39,9 @@ static void lose_leader(
 	w->cluster.failover_leader[0] = w->cluster.failover_candidate[0] = '\0';
 	/* X13 ends when this leader records its shutdown, or about when its key expires. */
 	w->cluster.last_leader_demoted |= !cluster_unlocked(c) && str_eq(c->last_leader, c->leader);
+	/* The standbys stream from this leader only until it stops, or is lost (X340). */
+	if (!cluster_unlocked(c))
+		w->memory.seen.leader_fence = LEADER_FENCED;
 	w->view = *view;
 	w->view.c = &w->cluster;
 	w->view.set = &w->set;

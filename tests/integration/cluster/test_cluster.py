@@ -100,6 +100,25 @@ def test_pause_and_resume(cluster):
     settled(c)
 
 
+@pytest.mark.parametrize("mode", [False, True, "quorum"])
+def test_the_leader_changes_on_request_in_maintenance_mode(cluster, mode):
+    c = cluster
+    leader = settled(c)
+    assert leader.status("/config", "PATCH", {"synchronous_mode": mode})[0] == 200
+    wait_until(lambda: not mode or (c.store.json("sync") or {}).get("sync_standby"), 20, "/sync names a standby")
+    assert leader.status("/config", "PATCH", {"pause": True})[0] == 200
+    wait_until(lambda: all((c.store.json("members/" + m.name) or {}).get("pause") for m in c.members), 20, "pause is seen")
+    for path in ("/switchover", "/failover"):
+        named = c.store.json("sync")["sync_standby"] if mode and path == "/switchover" else ""
+        candidate = next(m for m in c.others(leader) if not named or m.name in named.split(","))
+        body = {"candidate": candidate.name, **({"leader": leader.name} if path == "/switchover" else {})}
+        status, text = leader.status(path, "POST", body, 60)
+        assert status == 200, text
+        leader = settled(c)
+        assert leader is candidate
+        wait_until(lambda: not any(c.store.json("members/" + m.name).get("problem") for m in c.members), 20, "no member reports a problem")
+
+
 def test_a_restart_in_maintenance_mode_makes_no_primary_of_a_former_one(cluster):
     c = cluster
     n0 = c.leader()
@@ -111,7 +130,7 @@ def test_a_restart_in_maintenance_mode_makes_no_primary_of_a_former_one(cluster)
     os.kill(new.postmaster(), signal.SIGQUIT)
     wait_until(lambda: c.store.get("leader") is None, 20, "the leader key is released")
     n0.start()
-    wait_until(lambda: "rule=A16" in n0.proc.text(), 30, "n0 leaves PostgreSQL down")
+    wait_until(lambda: "rule=A16" in n0.proc.text() and n0.status()[0] != 0, 30, "n0 leaves PostgreSQL down, and its REST API responds")
     assert n0.post_when_free("/restart") == (200, "restarted successfully")
     assert n0.sql("SELECT pg_is_in_recovery()") == [(True,)] and c.store.get("leader") is None
     assert new.status("/config", "PATCH", {"pause": None})[0] == 200

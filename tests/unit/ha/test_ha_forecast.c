@@ -92,6 +92,7 @@ static void has_to_wait(struct fx *f)
 static void is_paused(struct fx *f)
 {
 	f->set.pause = true;
+	f->m.seen.leader_fence = LEADER_UNFENCED;
 }
 
 static void has_no_dcs(struct fx *f)
