@@ -207,8 +207,11 @@ static void drop_stand_in(struct run *r)
 {
 	if (r->stand_in[0] == '\0')
 		return;
-	/* The session of an interrupted load may still hold its locks. */
+	/* The session of an interrupted load may still hold its locks. One that is just ending
+	 * would cause a warning. */
 	const char *role = r->stand_in;
+	PQclear(sql_run_params(r->admin, "SET client_min_messages = error",
+		(struct sql_params){ .count = 0 }, SQL_SHORT_MS));
 	PQclear(sql_run_params(r->admin,
 		"SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = $1",
 		(struct sql_params){ .values = &role, .count = 1 }, SQL_SHORT_MS));
