@@ -1,4 +1,6 @@
 """What a sysadmin does to the machines of a cluster of pgregent init, and what status and the chat then say."""
+import os
+
 import pytest
 
 from basics.util import wait_until
@@ -70,14 +72,16 @@ def test_all_agents_are_restarted_at_once(machines):
 
 def test_etcd_is_removed_before_a_restart(machines):
     leader, replica, _ = machines
-    program = replica.ok("sh", "-c", "command -v etcd").strip()
-    replica.ok("mount", "--bind", "/dev/null", program)
+    # With SERVERS=newest there are two of them.
+    programs = {os.path.realpath(path) for path in replica.ok("bash", "-c", "type -ap etcd").split()}
+    for program in programs:
+        replica.ok("mount", "--bind", "/dev/null", program)
     says(leader, "status", f"Reboot:     no: {replica.name} would not come back: the program etcd is missing")
     stop(replica)
     replica.start("pgregent", CONFIG)
     for m in (leader, replica):
         says(m, "status", f"the embedded etcd of {replica.name}", "the program etcd is missing", "Install the package again", "Reboot:     no")
-    replica.ok("umount", program)
+    replica.ok("umount", *programs)
 
 
 def test_a_mistake_in_the_file_before_a_restart(machines):

@@ -15,6 +15,7 @@ import psycopg2
 import pytest
 
 from basics.pki import pki  # noqa: F401: fixture
+from basics.servers import use_installed
 from basics.util import descendants, pg_bin, wait_until
 from namespaces.pods import Pod, write
 
@@ -316,6 +317,7 @@ def test_with_configmaps_the_new_leader_takes_the_label_from_a_lost_one(namespac
 
 def test_the_data_selects_among_the_versions_of_the_image(install):
     """As after pg-upgrade --back, when PGVERSION already names the new version."""
+    use_installed()  # An unpacked PostgreSQL would not find its share directory from there.
     pod = install(1).leader
     pod.wait_sql("CREATE TABLE kept AS SELECT 1", None)
     major = pathlib.Path(pod.dir, "pgdata/data/PG_VERSION").read_text().strip()

@@ -1,6 +1,7 @@
 """/pg_upgrade changes while the request of --back is on its way to the DCS."""
 import base64
 import json
+import urllib.request
 
 import pytest
 
@@ -19,7 +20,9 @@ def overtake_next_write(u, **change):
 
     def passes(source, target, data):
         if pending and KEY in data and target.getpeername()[1] == u.c.store.client:
-            u.c.store.put("pg_upgrade", pending.pop())
+            # The member's request waits meanwhile. On a busy machine it would time out before etcdctl has started.
+            body = {"key": KEY.decode(), "value": base64.b64encode(pending.pop().encode()).decode()}
+            urllib.request.urlopen(f"http://127.0.0.1:{u.c.store.client}/v3/kv/put", json.dumps(body).encode(), 10).close()
     for proxy in u.c.store.proxies.values():
         proxy.passes = passes
     return pending
