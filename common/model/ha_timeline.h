@@ -32,6 +32,7 @@ struct ha_timeline {
 	/* X290, X291: as published in the member key. */
 	enum returning returning;
 	bool returning_known;
+	bool upgrade_lost_leader; /* nobody has led since the leader vanished in pg_upgrade */
 	char streamed_from[LIMIT_NAME];
 	int64_t leader_since_ms; /* since when another member has the leader key; 0 = none has */
 	/* X82: its last records are not the cluster's, and nothing may mend that. */

@@ -23,6 +23,9 @@ enum pgu_phase {
 
 #define PGU_TEXT_BYTES	OP_TEXT_BYTES
 #define PGU_EARLIER_MAX 16 /* a member that has missed more upgrades is taken for a foreign one */
+/* The reason of an abort for which the user has confirmed that loss. */
+#define PGU_LEADER_GIVEN_UP                                                                        \
+	"pgregentctl pg-upgrade --back was run without the leader, whose last commits may be lost"
 /* In the data directory after an upgrade: where the programs of its version were found. */
 #define PGU_BIN_DIR_FILE "pgregent.bin_dir"
 /* In the data directory of the kept replica: the id of the upgrade that has left it behind. */

@@ -280,8 +280,8 @@ static void back(struct requests *rq, uint64_t id, const json_t *body, struct pg
 		return;
 	}
 	u.phase = pgu_is_new(&u) ? PGU_REVERTING : PGU_ABORTED;
-	snprintf(u.reason, sizeof(u.reason), "pgregentctl pg-upgrade --back was run%s",
-		loses ? " without the leader, whose last commits may be lost" : "");
+	snprintf(u.reason, sizeof(u.reason), "%s",
+		loses ? PGU_LEADER_GIVEN_UP : "pgregentctl pg-upgrade --back was run");
 	submit(rq, id, &u, false);
 }
 

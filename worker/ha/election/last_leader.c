@@ -232,16 +232,24 @@ static bool report_wait(struct step *s, const struct wait *w, const char *leader
 		w->lack.what, limit_s);
 }
 
+static bool given_up_by_user(const struct step *s)
+{
+	const struct pg_upgrade *upgrade = pgu_peek(s->c);
+	return s->m->timeline.upgrade_lost_leader && upgrade != NULL &&
+	       str_eq(upgrade->reason, PGU_LEADER_GIVEN_UP) &&
+	       cluster_member_peek(s->c, upgrade->leader) == NULL;
+}
+
 /* Waits a limited time for the last leader if this member may lack its WAL. Example: all members
  * were shut down, and a standby that stopped early returns first. Promoting it would lose the later
- * commits. A manual failover skips the wait. */
+ * commits. A manual failover skips the wait, and so does pg-upgrade --back without the leader. */
 bool last_leader_awaited(struct step *s)
 {
 	struct ha_timeline *t = &s->m->timeline;
 	struct wait w = longest_wait(s);
 	int64_t now_ms = s->v->now_ms;
 	if (s->set->last_leader_timeout_ms <= 0 || w.limit_ms <= 0 || s->paused || s->primary ||
-		failover_request_is_open(s)) {
+		failover_request_is_open(s) || given_up_by_user(s)) {
 		no_longer_waits(s);
 		return stopped_leader_goes_first(s);
 	}

@@ -60,6 +60,9 @@ static bool leader_renews_its_key(struct step *s)
 void returning_remember(struct step *s)
 {
 	struct ha_timeline *t = &s->m->timeline;
+	const struct pg_upgrade *upgrade = pgu_peek(s->c);
+	if (!s->unlocked || (upgrade != NULL && upgrade->phase == PGU_UPGRADING))
+		t->upgrade_lost_leader = s->unlocked;
 	note_how_it_ended(s);
 	bool receives = receives_from_leader(s);
 	if (receives)
