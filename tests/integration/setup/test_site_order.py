@@ -247,8 +247,8 @@ def test_a_drill_that_is_ended_in_time_leaves_the_primary_running(work):
         commit([first], 4)
         wait_rows([second], "1,2,4")
         assert first.sql("SELECT pg_postmaster_start_time()") == started
-        # Those rows may have come with a base backup, while the walsender from before the cut still holds the slot.
-        wait_until(lambda: second.sql("SELECT status FROM pg_stat_wal_receiver") == "streaming", 120, lambda: status(second), every=0.5)
+        # Those rows may have come with the rewind. The agent records the arrival of WAL only once it has seen the new stream.
+        wait_until(lambda: '"last_received": "' in second.run("pgregentctl", "status", "-f", "json").stdout, 120, lambda: status(second), every=1)
 
         # In a planned exchange nothing is missing, however long ago the last WAL arrived.
         first.ok("pgregentctl", "demote-cluster", "--force")
