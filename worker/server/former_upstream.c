@@ -1,11 +1,11 @@
 /* See former_upstream.h. Worker process. */
 #include "worker/server/former_upstream.h"
 
-#include <stdio.h>
 #include <string.h>
 
 #include "common/core/clock.h"
 #include "common/core/log.h"
+#include "common/core/utf8.h"
 
 static void on_asked(struct co *co, void *arg)
 {
@@ -18,8 +18,7 @@ static void on_asked(struct co *co, void *arg)
 	result->ended_ms = clock_boot_ms();
 	result->system_id = ask->system_id;
 	memcpy(result->host, ask->upstream.host, sizeof(result->host));
-	snprintf(result->doubt, sizeof(result->doubt), "%.*s", (int)sizeof(result->doubt) - 1,
-		co->result_ok ? "" : co->result_text);
+	utf8_copy(result->doubt, sizeof(result->doubt), co->result_ok ? "" : co->result_text);
 	turn_want(srv->g, "former upstream");
 }
 
