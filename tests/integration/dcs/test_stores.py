@@ -4,6 +4,7 @@ import json
 import os
 import socket
 import subprocess
+import time
 
 import pytest
 
@@ -36,7 +37,9 @@ def test_short_life(work, kind):
             assert c.wait_leader(20, but=n0) is n1
             settled(c)
             wait_until(lambda: (c.store.json("sync") or {}).get("sync_standby") == "n0", 20, "n0 is synchronous")
+            began = time.monotonic()
             c.store.away()
+            outage = time.monotonic() - began
             assert settled(c) is n1
             w.wait_ack(n1)
             wait_until(lambda: (c.store.json("sync") or {}).get("sync_standby") == "n0", 20, "n0 is synchronous still")
@@ -46,7 +49,11 @@ def test_short_life(work, kind):
             assert settled(c) is n0
             w.wait_ack(n0)
         assert w.overlaps() == [] and w.missing_on(n0) == []
-        wait_until(lambda: [row[4] for row in c.store.json("history") or []] == ["n1", "n0"], 20, "the history has both promotions")
+        # A store that is slow to start outlasts the lease. Only then may n1 have demoted itself and been promoted again.
+        timeline = int(n0.sql("SELECT pg_walfile_name(pg_current_wal_lsn())")[0][0][:8], 16)
+        assert timeline == 3 or outage > timings["ttl"] / 2 - 0.5, f"n1 was promoted again after {outage:.1f} s without the store"
+        promoted = ["n1"] * (timeline - 2) + ["n0"]
+        wait_until(lambda: [row[4] for row in c.store.json("history") or []] == promoted, 20, f"the history has the promotions {promoted}")
         wait_until(lambda: (c.store.json("sync") or {}).get("sync_standby") == "n1", 20, "n1 is synchronous again")
         rows = json.loads(ctl("list", "-f", "json"))
         assert {(r["Member"], r["Role"]) for r in rows} == {("n0", "Leader"), ("n1", "Sync Standby")}
