@@ -50,6 +50,8 @@
 #define BACKUP_REQUEST_POSTGRES	 "postgres" /* the program */
 #define BACKUP_REQUEST_SETTINGS	 "settings" /* its parameters, as strings */
 #define BACKUP_REQUEST_SUPERUSER "superuser"
+/* The password of each of the agent's roles, by name. Only the steps that promote get it. */
+#define BACKUP_REQUEST_PASSWORDS "passwords"
 
 /* Two repositories, each with the REPO fields. One that is not configured has no config. */
 #define BACKUP_REQUEST_OWN	  "own"

@@ -78,6 +78,8 @@
 #define RESTORE_FIELD_PROMOTING	    "promoting"	    /* the end of the recovery was begun */
 #define RESTORE_FIELD_REPLACES	    "replaces"	    /* the timeline that the cluster was on */
 #define RESTORE_FIELD_PROMOTE_LATER "promote_later" /* an undo leaves the promotion to activate */
+/* From promote and activate: why one of the agent's roles has kept the password of that data. */
+#define RESTORE_FIELD_PASSWORD_ERROR "password_error"
 
 /* ---- the responses of set-aside and finish ---- */
 

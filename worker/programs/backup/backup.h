@@ -227,6 +227,9 @@ PGconn *inspect_log_in_anywhere(const struct job *j, int major);
 void inspect_detach_subscriptions(const struct job *j);
 void inspect_copy(const struct replay *p, struct buf *out_faults); /* in sentences */
 
+/* agent_roles.c. While the private server is open. */
+void agent_roles_set_passwords(const struct job *j);
+
 /* replay.c */
 struct path postgres_program(const struct job *j);
 struct path postgres_dir(const struct job *j);

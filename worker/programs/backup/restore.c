@@ -392,6 +392,13 @@ static int64_t replaced_timeline(const struct repo *r)
 	return k.valid && pg_control_timeline(&k) > archived ? pg_control_timeline(&k) : archived;
 }
 
+/* The publishers and the members' files have not gone back in time with the data. */
+static void adapt_to_the_present(const struct job *j)
+{
+	inspect_detach_subscriptions(j);
+	agent_roles_set_passwords(j);
+}
+
 /* Returns the new timeline. A copy that an earlier release has prepared has no stop in its note:
  * it was replayed to PostgreSQL's own target, or to the end of WAL. */
 static int64_t promote_copy(const struct repo *repo, const struct restore *r, json_t *note)
@@ -419,7 +426,7 @@ static int64_t promote_copy(const struct repo *repo, const struct restore *r, js
 	if (str_eq(r->target, "latest"))
 		extend_to_latest(repo, r, &replay, &wal);
 	if (!loses_nothing(repo->j, &replay))
-		replay.while_open = inspect_detach_subscriptions;
+		replay.while_open = adapt_to_the_present;
 	json_object_set_new(note, RESTORE_FIELD_PROMOTING, json_true());
 	write_note(repo->j, note);
 	restore_promote(repo, &replay);
@@ -463,7 +470,7 @@ static void promote_old_data(const struct job *j, const struct restore *r, json_
 	struct replay replay = { .repo = &repo,
 		.dir = dir.s,
 		.timeline = pg_control_timeline(&k),
-		.while_open = inspect_detach_subscriptions };
+		.while_open = adapt_to_the_present };
 	repo_need(j, &repo);
 	promote_above(&repo, &replay, r->data_timeline - 1);
 	json_object_del(note, RESTORE_FIELD_PROMOTE_LATER);

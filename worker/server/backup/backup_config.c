@@ -317,6 +317,19 @@ void backup_hurry_fetch(struct server *srv)
 		write_file(srv, BACKUP_FETCH_HURRIED_FILE, "");
 }
 
+static json_t *agent_passwords(const struct pgctx *p)
+{
+	static const char *const sections[] = { "rewind", "replication", "superuser" };
+	json_t *passwords = json_object();
+	for (unsigned i = 0; i < ARRAY_LEN(sections); i++) {
+		const char *role = pgctx_auth(p, sections[i], "username");
+		const char *password = pgctx_auth(p, sections[i], "password");
+		if (role != NULL && password != NULL)
+			json_object_set_new(passwords, role, json_string(password));
+	}
+	return passwords;
+}
+
 void backup_command(struct server *srv, const char *step, const struct restore *restore,
 	const json_t *options, struct host_cmd *out)
 {
@@ -336,6 +349,8 @@ void backup_command(struct server *srv, const char *step, const struct restore *
 			u != NULL ? pgu_encode(u) : NULL, RESTORE_FIELD_RESTORE,
 			restore != NULL ? restore_encode(restore) : NULL, STEP_REQUEST_OPTIONS,
 			options));
+	if (str_eq(step, RESTORE_JOB_PROMOTE) || str_eq(step, RESTORE_JOB_ACTIVATE))
+		json_object_set_new(request, BACKUP_REQUEST_PASSWORDS, agent_passwords(p));
 	AUTO_FREE char *text = request != NULL ? json_compact(request) : NULL;
 	host_cmd_env(out, BACKUP_REQUEST_VARIABLE, text != NULL ? text : "");
 }

@@ -150,7 +150,10 @@ static int64_t timeout_ms(const struct op_driver *d, unsigned step)
 static void job_ended(struct op_driver *d, unsigned step, json_t *doc)
 {
 	struct restore_work *w = work_of(d);
+	const char *password_error = json_path_text(doc, RESTORE_FIELD_PASSWORD_ERROR);
 	restore_look_again(d->srv);
+	if (password_error != NULL)
+		turn_note(d->srv->g, LOG_WARNING, "%s", password_error);
 	if (doc != NULL && step == RESTORE_STEP_PREPARE) {
 		json_decref(w->prepared);
 		w->prepared = json_incref(doc);
