@@ -54,6 +54,8 @@ struct repair_facts {
 	/* The result of TASK_TRIAL_START. */
 	bool trial_damage;
 	char trial_error[REPAIR_TEXT_BYTES]; /* "" = PostgreSQL logged none */
+	/* The server's error, if the last TASK_REWIND_CHECK could not log in to the leader. */
+	char check_refusal[REPAIR_TEXT_BYTES];
 	/* The present state. */
 	bool exit_failed;		      /* the last postmaster exited with a status but 0 */
 	char start_error[REPAIR_TEXT_BYTES];  /* of the last start that failed */

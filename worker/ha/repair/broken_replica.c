@@ -113,13 +113,25 @@ static bool is_start(enum ha_task task)
 	       task == TASK_CHANGE_CONNINFO;
 }
 
+/* A member that has diverged may not find its last checkpoint, which looks like damage. Only the
+ * divergence check can tell the two apart. */
+static bool may_need_rewind(const struct step *s)
+{
+	return s->m->rewind.state == REWIND_CHECK && s->v->repair->check_refusal[0] != '\0' &&
+	       s->v->control_timeline < cluster_timeline(s->c);
+}
+
 static void trial_ended(struct step *s)
 {
 	const struct repair_facts *f = s->v->repair;
 	s->m->repair.trial_ms = s->v->now_ms;
 	if (s->v->task_result == TASK_RESULT_CANCELLED)
 		return;
-	if (f->trial_damage)
+	if (may_need_rewind(s))
+		set_fault(s, FAULT_START,
+			"PostgreSQL does not start and may need pg_rewind, but the leader refuses the login: %s",
+			f->check_refusal);
+	else if (f->trial_damage)
 		set_fault(s, FAULT_DAMAGE_AT_START, "data is damaged: %s", f->trial_error);
 	/* PostgreSQL's own hint names only the setting, which the agent never allows. */
 	else if (strstr(f->trial_error, "wal_level=minimal") != NULL)

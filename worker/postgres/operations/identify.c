@@ -44,6 +44,13 @@ static bool take_identity(struct seq_identify *s)
 	       str_to_lsn(PQgetvalue(res, 0, 2), &s->lsn);
 }
 
+/* Class 57 is a server that starts or stops. */
+bool identify_was_refused(const struct co *co)
+{
+	return !co->ok && !co->cancelled && co->sqlstate[0] != '\0' &&
+	       !str_starts(co->sqlstate, "57");
+}
+
 void seq_identify_step(struct co *co)
 {
 	struct seq_identify *s = (struct seq_identify *)co;
@@ -57,9 +64,7 @@ void seq_identify_step(struct co *co)
 	co_sql(co, s->conn, "IDENTIFY_SYSTEM", NULL, 0, SQL_MS);
 	CO_WAIT(co);
 	s->responded = co->ok || co->sqlstate[0] != '\0';
-	/* Class 57 is a server that starts or stops. */
-	s->refused = !co->ok && !co->cancelled && co->sqlstate[0] != '\0' &&
-		     !str_starts(co->sqlstate, "57");
+	s->refused = identify_was_refused(co);
 	if (!co->ok)
 		CO_RETURN(co, false, "%s", co->note);
 	if (!take_identity(s))

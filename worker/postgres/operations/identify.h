@@ -16,6 +16,8 @@ struct seq_identify {
 	struct buf history; /* of that timeline; the caller frees it */
 };
 void seq_identify_step(struct co *co);
+/* After co_sql(): the server runs, and has responded with an error. */
+bool identify_was_refused(const struct co *co);
 
 /* Is the WAL of a timeline up to this LSN part of that server's history? */
 bool identify_has_wal(const struct seq_identify *s, int64_t timeline, uint64_t lsn);

@@ -204,6 +204,14 @@ static void take_login_damage(struct repair *r)
 		utf8_copy(r->facts.login_damage, sizeof(r->facts.login_damage), text);
 }
 
+void repair_note_refused_check(struct server *srv, const char *error)
+{
+	struct repair_facts *f = &srv->repair->facts;
+	const char *message = strstr(error, ":  ");
+	utf8_copy(
+		f->check_refusal, sizeof(f->check_refusal), message != NULL ? message + 3 : error);
+}
+
 const struct repair_facts *repair_facts_peek(struct server *srv)
 {
 	struct repair *r = srv->repair;

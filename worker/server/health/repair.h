@@ -12,5 +12,7 @@ const struct repair_facts *repair_facts_peek(struct server *srv);
 const char *repair_last_finding(const struct server *srv);
 /* Whether that check has found that the standby needs more WAL than pg_wal has. */
 bool repair_found_wal_needed(const struct server *srv);
+/* At the end of each TASK_REWIND_CHECK: the error of its refused login, or "". */
+void repair_note_refused_check(struct server *srv, const char *error);
 /* Prepares and returns the coroutine of TASK_TRIAL_START. Run it with seq_trial_start_step(). */
 struct co *repair_prepare_trial(struct server *srv, int64_t timeout_ms);

@@ -151,6 +151,7 @@ static void on_done(struct co *co, void *arg)
 		srv->rewind_leader_reset = srv->tasks->check.leader_reset;
 		srv->rewind_fork = srv->tasks->check.fork;
 		task_note_diverged_wal(srv, &srv->tasks->check);
+		repair_note_refused_check(srv, srv->tasks->check.refused ? co->result_text : "");
 		srv->rewind_check_result = verdict == DIVERGENCE_REWINDABLE ? REWIND_NEED
 					   : verdict == DIVERGENCE_NONE	    ? REWIND_NOT_NEED
 									    : REWIND_CHECK;

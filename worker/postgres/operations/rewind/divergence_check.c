@@ -149,6 +149,7 @@ static void source_step(struct co *co)
 		CO_RETURN(co, false, "connection parameters");
 	co_sql(co, &p->remote, "SELECT pg_catalog.pg_is_in_recovery()", NULL, 0, SQL_MS);
 	CO_WAIT(co);
+	s->refused = identify_was_refused(co);
 	if (!co->ok || PQntuples(co->res) != 1)
 		CO_RETURN(co, false, "leader: %s", co->note);
 	s->leader_recovers = PQgetvalue(co->res, 0, 0)[0] == 't';
@@ -156,6 +157,7 @@ static void source_step(struct co *co)
 		CO_RETURN(co, false, "leader is still in recovery");
 	co_sql(co, &s->repl, "IDENTIFY_SYSTEM", NULL, 0, SQL_MS);
 	CO_WAIT(co);
+	s->refused = identify_was_refused(co);
 	if (!take_identity(s, &system_id))
 		CO_RETURN(co, false, "leader: IDENTIFY_SYSTEM: %s", co->note);
 	if (control->valid && system_id != control->system_id)
@@ -427,7 +429,7 @@ void seq_divergence_check_step(struct co *co)
 	s->verdict = DIVERGENCE_UNKNOWN;
 	s->fork = s->ended_timeline = 0;
 	s->commits = -1;
-	s->other_branch = s->leader_reset = false;
+	s->other_branch = s->leader_reset = s->refused = false;
 	s->local.p = s->p;
 	co_call(co, &s->local.co, seq_local_position_step);
 	CO_WAIT(co);

@@ -25,6 +25,7 @@ struct seq_divergence_check {
 	/* results */
 	enum divergence verdict;
 	bool leader_reset; /* with DIVERGENCE_TWIN: the leader has lost WAL of its own */
+	bool refused;	   /* the check has failed because the source refuses a login */
 	uint64_t fork;	   /* where the histories part; 0 = nowhere, or not known */
 	int64_t commits;   /* in the local WAL after fork; -1 = not counted */
 	/* The latest local timeline that has ended in the source's history; 0 = none. */
