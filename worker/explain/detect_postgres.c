@@ -64,7 +64,7 @@ static void hold_not_streaming(struct explain *ex, const char *upstream, bool re
 		reason = remote ? "the WAL receiver is not connected to the remote primary"
 				: repair_last_finding(ex->server);
 	condition_holds(&ex->conditions, CONDITION_NOT_STREAMING, .member = upstream,
-		.reason = reason,
+		.reason = reason, .state = remote && update == 0 ? "standby leader" : NULL,
 		.setting = update != 0 ? server_version_text(update, version) : NULL);
 }
 

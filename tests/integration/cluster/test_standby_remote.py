@@ -65,6 +65,31 @@ def test_the_cause_of_not_streaming_comes_from_the_primary_among_several_hosts(s
     wait_until(lambda: 'replication slot "mistyped" does not exist' in status(), 90, status, every=1)
 
 
+def test_the_advice_helps_when_the_remote_primary_has_removed_wal(sites):
+    def status():
+        return Ctl(b).run("status").stdout.decode()
+    a, b = sites
+    remote = a.members[0]
+    wait_until(lambda: all(m.streams_from_somebody() for m in b.members), 60, "the standby cluster streams")
+    Ctl(a).ok("edit-config", "--force", "-p", "wal_keep_size=16MB")
+    wait_until(lambda: remote.sql("SHOW wal_keep_size") == [("16MB",)], 60, "the remote primary keeps little WAL")
+    for m in b.members:
+        m.kill_all()
+        m.proc.wait(5)
+    remote.sql("INSERT INTO t VALUES (7)")
+    needed = remote.sql("SELECT pg_walfile_name(pg_current_wal_lsn())")[0][0]
+
+    def removed():
+        remote.sql("INSERT INTO t VALUES (8); SELECT pg_switch_wal(); CHECKPOINT")
+        return remote.sql("SELECT min(name) FROM pg_ls_waldir()")[0][0] > needed
+    wait_until(removed, 60, needed + " is removed", 0.5)
+    for m in b.members:
+        m.start()
+    wait_until(lambda: "has already been removed" in (text := status()) and "pgregentctl reinit it --from-remote" in text, 90, status, every=1)
+    assert "Success" in Ctl(b).ok("reinit", "it", "--from-remote", "--force")
+    wait_until(lambda: all(has(m, 7) for m in b.members), 90, "both members have the row")
+
+
 @pytest.mark.parametrize("at_once", [False, True])
 def test_reinit_of_a_cluster_that_has_the_timeline_id_of_the_remote(sites, at_once):
     a, b = sites
