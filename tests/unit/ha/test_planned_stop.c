@@ -169,6 +169,33 @@ static void test_only_a_live_leader_ends_the_return(void **state)
 	free(f);
 }
 
+/* The aborted upgrade stays in the DCS, but the user has given up the commits of only one leader.
+ */
+static void test_back_without_the_leader_skips_one_wait(void **state)
+{
+	(void)state;
+	for (int led_since = 0; led_since < 2; led_since++) {
+		struct fx *f = returned(PG_DB_SHUTDOWNED_IN_RECOVERY);
+		struct pg_upgrade *upgrade = &f->c.pg_upgrade;
+		*upgrade = (struct pg_upgrade){ .phase = PGU_UPGRADING, .leader = "gone" };
+		FX_SET(upgrade->old_system_id, f->c.init);
+		FX_SET(f->c.last_leader, "gone");
+		fx_run(f);
+		upgrade->phase = PGU_ABORTED;
+		FX_SET(upgrade->reason, PGU_LEADER_GIVEN_UP);
+		if (led_since) {
+			fx_leader(f, "b");
+			fx_run(f);
+			fx_leader(f, "");
+			FX_SET(f->c.last_leader, "b");
+		}
+		fx_run(f);
+		assert_int_equal(str_eq(f->plan.rule, "X290"), led_since);
+		assert_int_equal(fx_find(f, HA_ACQUIRE) == NULL, led_since);
+		free(f);
+	}
+}
+
 static void test_an_ended_key_is_released_before_any_start(void **state)
 {
 	(void)state;
@@ -188,6 +215,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_waits),
 		cmocka_unit_test(test_only_a_live_leader_ends_the_return),
+		cmocka_unit_test(test_back_without_the_leader_skips_one_wait),
 		cmocka_unit_test(test_an_ended_key_is_released_before_any_start),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
