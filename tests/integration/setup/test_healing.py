@@ -122,7 +122,8 @@ def test_an_agent_leaves_its_silent_etcd_and_returns(work):
         first, _, third = machines
         three_commands(machines)
         wait_voters(first, machines)
-        first.ok("pgregentctl", "edit-config", "--force", "-s", "ttl=10", "-s", "loop_wait=2", "-s", "retry_timeout=1")
+        # With fast_failover: auto the leases would last 20 s.
+        first.ok("pgregentctl", "edit-config", "--force", "-s", "fast_failover=off", "-s", "ttl=10", "-s", "loop_wait=2", "-s", "retry_timeout=1")
 
         def member_key():
             return etcdctl(first, "get", "/service/main/members/node3")["kvs"][0]
