@@ -274,7 +274,8 @@ def test_a_site_in_maintenance_mode_is_not_demoted(work):
         second.ok("pgregentctl", "edit-config", "--force", "-s", "standby_cluster=null")
         for m in (first, second):
             wait_condition(m, "two_primary_sites")
-            assert "the standby site main running" in status(m)
+            # Until the next report of main, the other site knows only that both have a primary.
+            wait_until(lambda: "the standby site main running" in status(m), 60, lambda: status(m), every=0.5)
 
 
 def test_both_sites_are_promoted_during_a_cut(work):
