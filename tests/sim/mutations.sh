@@ -199,7 +199,7 @@ failsafe: whoever is not in the map may lead (D9) | worker/ha/failsafe/failsafe.
 ~ task: a primary goes on in a task without the key (H4) | worker/ha/postgres/task.c | if (!writes)@@NL@@		return false; | if (true)@@NL@@		return false;
 ~ task: a pg_rewind is cut short when the key is lost | worker/ha/postgres/task.c | if (!s->pg_there && (task == TASK_REWIND | if (false && (task == TASK_REWIND
 ~ requests: the agent ends and leaves the key | worker/ha/requests/requests.c | if (s->has_lock)@@NL@@		plan_add(s, HA_RELEASE);@@NL@@	return shutdown_done | if (false)@@NL@@		plan_add(s, HA_RELEASE);@@NL@@	return shutdown_done
-bootstrap: a failed one leaves /initialize | worker/ha/bootstrap/bootstrap.c | plan_add(s, HA_CANCEL_INIT); | plan_add(s, HA_REREAD);
+bootstrap: a failed one leaves /initialize | worker/ha/bootstrap/bootstrap.c | HA_MARK_FAILED);@@NL@@	plan_add(s, HA_CANCEL_INIT); | HA_MARK_FAILED); plan_add(s, HA_REREAD);
 step: a promise by a quorum is read as one by each | worker/ha/base/facts.c | s->quorum_active = s->sync_active && | s->quorum_active = false && s->sync_active &&
 race: a broken watchdog does not matter (D8, and G1 behind it) | worker/ha/election/race.c | if (found & LEAD_NO_WATCHDOG) | if (false) | worker/ha/leader/leader.c | if (s->r->outcome != HA_OUT_OK)@@NL@@		return no_watchdog(s); | (void)no_watchdog;
 bootstrap: a published cluster is taken for a failed one (X45, twice) | worker/ha/bootstrap/bootstrap.c | if (s->m->bootstrap.publish_tried) | if (false) | worker/ha/bootstrap/bootstrap.c | || cluster_init_valid(s->c); | ;
