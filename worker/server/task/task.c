@@ -136,6 +136,20 @@ const char *task_rewind_cause(const struct server *srv)
 	return srv->tasks->rewind_cause;
 }
 
+static void remember_divergence(struct server *srv, const struct co *co)
+{
+	enum divergence verdict = srv->tasks->check.verdict;
+	srv->rewind_restored = verdict == DIVERGENCE_RESTORED;
+	srv->rewind_twin = verdict == DIVERGENCE_TWIN;
+	srv->rewind_leader_reset = srv->tasks->check.leader_reset;
+	srv->rewind_fork = srv->tasks->check.fork;
+	task_note_diverged_wal(srv, &srv->tasks->check);
+	repair_note_refused_check(srv, srv->tasks->check.refused ? co->result_text : "");
+	srv->rewind_check_result = verdict == DIVERGENCE_REWINDABLE ? REWIND_NEED
+				   : verdict == DIVERGENCE_NONE	    ? REWIND_NOT_NEED
+								    : REWIND_CHECK;
+}
+
 static void on_done(struct co *co, void *arg)
 {
 	struct server *srv = arg;
@@ -144,18 +158,8 @@ static void on_done(struct co *co, void *arg)
 	if (ended == TASK_RESTART || ended == TASK_DEMOTE)
 		hold_end(srv->pooler);
 	citus_stop_ended(srv->citus);
-	if (ended == TASK_REWIND_CHECK) {
-		enum divergence verdict = srv->tasks->check.verdict;
-		srv->rewind_restored = verdict == DIVERGENCE_RESTORED;
-		srv->rewind_twin = verdict == DIVERGENCE_TWIN;
-		srv->rewind_leader_reset = srv->tasks->check.leader_reset;
-		srv->rewind_fork = srv->tasks->check.fork;
-		task_note_diverged_wal(srv, &srv->tasks->check);
-		repair_note_refused_check(srv, srv->tasks->check.refused ? co->result_text : "");
-		srv->rewind_check_result = verdict == DIVERGENCE_REWINDABLE ? REWIND_NEED
-					   : verdict == DIVERGENCE_NONE	    ? REWIND_NOT_NEED
-									    : REWIND_CHECK;
-	}
+	if (ended == TASK_REWIND_CHECK)
+		remember_divergence(srv, co);
 	if (ended == TASK_CRASH_RECOVERY)
 		srv->crash_end = srv->tasks->crash.written.end;
 	remember_rewind(srv, ended, co);
