@@ -4,8 +4,13 @@ import subprocess
 
 import psycopg2
 
-from basics.util import as_pg_user, pg_bin, wait_until
+from basics.util import as_pg_user, pg_bin, program, wait_until
 from members.cluster import Cluster
+
+
+def ctl(m, *args):
+    done = subprocess.run([program("pgregentctl"), "-c", m.yml, *args], capture_output=True, text=True, timeout=90)
+    assert done.returncode == 0, done.stdout + done.stderr
 
 
 def test_promotion_by_hand_ends_the_wait(work):
@@ -30,9 +35,12 @@ def test_promotion_by_hand_ends_the_wait(work):
         n2.start()
         wait_until(lambda: c.leader() is None and "leader-race.md" in n1.status("/pgregent/status")[1], 60, "the hint names the page")
         assert n1.try_sql("SELECT 1") is None and n2.try_sql("SELECT 1") is None
+        ctl(n1, "pause", "--wait")
         subprocess.run([pg_bin("pg_ctl"), "-D", os.path.join(n1.dir, "data"), "promote"], check=True, cwd="/", timeout=90, **as_pg_user())
         assert c.wait_leader(60) is n1
+        ctl(n1, "resume", "--wait")
         assert n1.sql("SELECT i FROM t") == [(1,)]
         wait_until(n2.streams_from_somebody, 60, "n2 streams")
+        assert c.leader() is n1
     finally:
         c.stop()
