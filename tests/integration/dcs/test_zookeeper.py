@@ -28,6 +28,8 @@ def server(work_base):
     give_to_pg_user(base)
     s = Store(base)
     s.start()
+    # On a busy machine the first connection can take longer than the sessions of the tests last.
+    wait_until(lambda: s.ask().connected, 60, "the test's own client is connected")
     yield s
     s.stop()
 
