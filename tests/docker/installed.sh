@@ -33,4 +33,7 @@ chmod 1777 "$root/tmp"
 cp /usr/share/base-passwd/passwd.master "$root/etc/passwd"
 cp /usr/share/base-passwd/group.master "$root/etc/group"
 printf 'passwd: files\ngroup: files\nhosts: files dns\n' >"$root/etc/nsswitch.conf"
+# A compiler outside /usr has its own sanitizers, which the loader finds only through its cache.
+libraries "$@" | xargs dirname | below_usr | sort -u >"$root/etc/ld.so.conf"
+ldconfig -r "$root"
 tar -C "$root" -c .

@@ -9,7 +9,7 @@
 int main(int argc, char **argv)
 {
 	long count = argc > 1 ? strtol(argv[1], NULL, 10) : 0;
-	long batch = argc > 2 ? strtol(argv[2], NULL, 10) : 1000;
+	volatile long batch = argc > 2 ? strtol(argv[2], NULL, 10) : 1000;
 	if (batch < 1)
 		return 2;
 	for (volatile long left = count; left > 0; left -= batch) {
