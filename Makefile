@@ -40,7 +40,11 @@ WARN     := -Wall -Wextra -Wshadow -Wmissing-prototypes -Wvla -Wformat=2 -Wno-fo
 WARN     += $(if $(findstring clang,$(shell $(CC) --version 2>/dev/null)),-Wno-unknown-warning-option -Wno-missing-field-initializers)
 HARDEN   := -fPIE -fstack-protector-strong
 CPPFLAGS += -I. -D_GNU_SOURCE -DPGREGENT_VERSION='"$(VERSION)"'
-CFLAGS   += -std=gnu17 $(OPT) $(WARN) $(HARDEN) -MMD -MP
+accepted  = $(shell $(CC) -Werror $(1) -E -x c /dev/null >/dev/null 2>&1 && echo $(1))
+# The code is C23, for GCC 16. Packages and images are built with their distributions' compilers, back to gcc 11, which call it gnu2x.
+# Without the second option, { 0 } clears only the first member of a union since GCC 15, and no padding of a message to another process.
+LANGUAGE_FLAGS := $(or $(call accepted,-std=gnu23),-std=gnu2x) $(call accepted,-fzero-init-padding-bits=all)
+CFLAGS   += $(LANGUAGE_FLAGS) $(OPT) $(WARN) $(HARDEN) -MMD -MP
 LDFLAGS  += -pie -Wl,-z,relro,-z,now -Wl,--as-needed $(LINKOPT)
 
 # Which libraries a layer may use. The supervisor gets libcap, the dead-man nothing. What is not installed is told once, by the target
@@ -115,6 +119,8 @@ packages:
 		else for p in $(PACKAGES); do $(PKG) --exists $$p 2>/dev/null || printf '%s ' $$p; done; fi; \
 		$(CC) --version >/dev/null 2>&1 || echo "a C compiler"; [ $(ZOOKEEPER)$(HAS_ZOOKEEPER) != 10 ] || echo zookeeper.h); \
 	[ -z "$$missing" ] || { echo "not installed: $$missing (tests/deps-install.sh --build, as root, installs all that is needed)" >&2; exit 1; }
+	@[ "$(B)" != build/san ] || [ "$$($(CC) -dumpversion | cut -d. -f1)" -ge 16 ] || \
+		{ echo "CC=$(CC) has version $$($(CC) -dumpversion): the tests need GCC 16 or later (CONTRIBUTING.md)" >&2; exit 1; }
 
 # This file changes only when ZOOKEEPER does, and the archives then get the other objects.
 $(EXT_A) $(DCS_A): $(B)/zookeeper.choice

@@ -43,4 +43,6 @@ jobs:
           git config --system --add safe.directory "$PWD"
           read -ra words <<<"$TARGET"
           make deps-install
+          tests/fetch/conda-gcc.sh /opt/gcc-16
+          export PATH=/opt/gcc-16/bin:$PATH
           make "${words[@]}"

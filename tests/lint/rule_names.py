@@ -10,7 +10,7 @@ import tokenize
 
 PAGE = "docs/reference/rules.md"
 # Names of other things that look like rules.
-OTHERS = {"EC2", "MD5", "RC2", "RC4", "C11", "C17", "X509", "RS256", "ES256", "UTF8", "E402", "F401", "F811", "W503", "B64", "I64", "O2"}
+OTHERS = {"EC2", "MD5", "RC2", "RC4", "C11", "C23", "X509", "RS256", "ES256", "UTF8", "E402", "F401", "F811", "W503", "B64", "I64", "O2"}
 LABEL = re.compile(r"\b(?:[A-Z]{1,2}\d{1,3}[a-z]?|[A-Z]-[A-Z]|I-[ab])\b")
 RULE = re.compile(r"\brule=([A-Z0-9][\w.-]*\w|[A-Z])")
 # Papers that are not in the project: a name and a number of theirs, or the name alone.

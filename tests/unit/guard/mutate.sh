@@ -1,6 +1,6 @@
 # shellcheck shell=bash disable=SC2034,SC2154
 # What mutations.sh and check-bound.sh share; sourced at the top of the tree, with $top and $dir set.
-flags="-std=gnu17 -O2 -D_GNU_SOURCE -w -I $dir -I $top"
+flags="-std=gnu23 -fzero-init-padding-bits=all -O2 -D_GNU_SOURCE -w -I $dir -I $top"
 core="common/core/invariant.c common/core/log.c common/core/clock.c" # for what guard.c asserts
 fresh() {
 	mkdir -p "$dir/supervisor/fence" && cp supervisor/fence/guard*.[ch] "$dir/supervisor/fence/"
