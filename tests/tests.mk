@@ -344,7 +344,7 @@ observe-test: deps-install build/grafana.ready ## conf/ with the real Prometheus
 build/grafana.ready:
 	@command -v npm >/dev/null || tests/deps-install.sh npm
 	@mkdir -p build/grafana && npm install --prefix build/grafana --no-save --ignore-scripts --no-audit --no-fund \
-		@grafana/schema@10.4.19 typescript@5.9.3 >build/grafana.log 2>&1 || { tail -n 20 build/grafana.log >&2; exit 1; }
+		@grafana/schema@10.4.19 typescript@7.1.2 >build/grafana.log 2>&1 || { tail -n 20 build/grafana.log >&2; exit 1; }
 	@touch $@
 .PHONY: observe-test
 

@@ -67,7 +67,7 @@ def compile_boards(work, boards):
     for name, board in boards.items():
         with open("%s/%s.ts" % (work, name), "w") as f:
             f.write("import { Board } from './grafana';\nexport const board: Board = %s;\n" % json.dumps(board, indent=1))
-    r = subprocess.run(["node_modules/.bin/tsc", "--noEmit", "--strict", "--skipLibCheck", "--module", "commonjs", "--moduleResolution", "node",
+    r = subprocess.run(["node_modules/.bin/tsc", "--noEmit", "--strict", "--skipLibCheck", "--module", "preserve",
                         "--target", "es2020", *("%s.ts" % name for name in boards)],
                        cwd=work, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=120)
     assert "grafana.ts(" not in r.stdout, r.stdout
