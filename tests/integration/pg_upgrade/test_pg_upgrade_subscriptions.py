@@ -90,6 +90,7 @@ def test_what_cannot_be_carried_over_is_refused(upgrade, work):
     u = started(upgrade, 1, {"max_prepared_transactions": 2})
     n0, = u.c.members
     with Feed(work) as feed:
+        wait_until(lambda: feed.sql("SELECT id FROM feed WHERE id = 2"), BOUND, "the feed has a row that the copy cannot take")
         run_in(connect(n0), "CREATE TABLE feed (id int PRIMARY KEY CHECK (id < 2))", "BEGIN; PREPARE TRANSACTION 'pay''ment'",
                f"CREATE SUBSCRIPTION orders CONNECTION 'host=127.0.0.1 port={feed.port} user=postgres' PUBLICATION feed")
         wait_until(lambda: n0.sql("SELECT srsubstate FROM pg_subscription_rel") == [("d",)], BOUND, "the copy of the table fails", 0.1)

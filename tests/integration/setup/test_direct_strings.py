@@ -36,6 +36,9 @@ def test_a_waiting_statement_ends_when_its_machine_is_lost(work):
         strings["asyncpg"] = strings["asyncpg"].replace("app@", f"app:{PASSWORD}@")
         with running_clients(strings, node.disk + STATE, NO_DEADLINE_S, programs) as clients, connect([node]) as locking:
             wait_commits(clients)
+            # On a busy machine a client's first connection can time out, and that error must not count as the one awaited below.
+            for c in clients:
+                c.errors.clear()
             locking.cursor().execute("BEGIN; LOCK t IN SHARE MODE")
             wait_until(lambda: node.sql(WAITING) == str(len(clients)), 60, "each client waits, and has nothing to send again", every=0.5)
             assert [c for c in clients if c.errors] == []

@@ -88,8 +88,9 @@ def test_the_primary_site_keeps_a_node_that_the_other_knows(work):
         cut(second, False)
         wait_until(lambda: successor.name in second.registry()["site"]["nodes"], 60, "the sites are in contact", every=1)
         successor.ok("pgregent", "leave", first.name, "--force")
-        # The successor is a copy from after the cut, so it lacks the WAL that the second site needs next.
-        second.ok("pgregentctl", "reinit", "site2", "--from-remote", "--force")
+        # The successor is a copy from after the cut, so it lacks the WAL that the second site needs next, unless that has come from the old leader.
+        copied = second.run("pgregentctl", "reinit", "site2", "--from-remote", "--force")
+        assert copied.returncode == 0 or "streams from the remote primary" in copied.stderr, copied
         commit([successor], 2)
         wait_rows([second], "1,2")
 
