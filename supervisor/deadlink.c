@@ -246,12 +246,12 @@ static void flush(struct sup *s)
 		return;
 	if (d->old_fd >= 0 && !d->old_told && send_due(s, d->old_fd, &err) != ERR_OK)
 		forget_old(s);
-	if (d->state != DEADLINK_UP)
-		return; /* all of it is due when it is up */
-	if (send_due(s, d->fd, &err) != ERR_OK) {
+	if (d->state == DEADLINK_UP && send_due(s, d->fd, &err) != ERR_OK) {
 		kill_it(s);
 		sup_guard_fact(s, (struct guard_event){ .kind = GUARD_EV_PEER_DEAD });
 	}
+	/* A dead-man that comes up later gets everything then. If this stayed due, each response
+	 * of the old one would cause the next message, at real-time priority. */
 	d->state_due = d->postmaster_due = false;
 }
 
@@ -290,7 +290,7 @@ static void release_old(struct sup *s)
 	bool watched = false;
 	for (unsigned i = 0; i < HELPER_COUNT; i++)
 		watched = watched || s->helpers[i].greeted;
-	if (!watched || s->dm.old_fd < 0 || s->dm.old_told || s->dm.postmaster_due ||
+	if (!watched || s->dm.old_fd < 0 || s->dm.old_told || s->dm.state != DEADLINK_UP ||
 		!guard_synced(&s->guard, s->guard.state_seq) ||
 		(s->pm.pid != 0 && s->dm.acked_generation != s->pm.generation))
 		return;
@@ -401,9 +401,9 @@ int64_t deadlink_next_ms(const struct sup *s)
 	const struct deadlink *d = &s->dm;
 	if (s->end.phase >= END_HELPERS)
 		return INT64_MAX;
+	if (d->state_due || d->postmaster_due)
+		return s->now_ms; /* it has changed after this turn's flush */
 	if (d->state == DEADLINK_DOWN)
 		return d->next_start_ms;
-	if (d->state == DEADLINK_UP && (d->state_due || d->postmaster_due))
-		return s->now_ms; /* it has changed after this turn's flush */
 	return d->state == DEADLINK_STARTING ? start_until_ms(d) : stopped_until_ms(d);
 }

@@ -2,6 +2,7 @@
 import contextlib
 import ctypes
 import os
+import signal
 import time
 
 import pytest
@@ -21,6 +22,27 @@ def wait_for_rest(pid):
     """Asleep for longer than a helper may be silent."""
     seen = {}
     util.wait_until(lambda: time.monotonic() - seen.setdefault(sleeps(pid), time.monotonic()) > TTL_MS / 4000, 30, "it sleeps on", every=0.1)
+
+
+def test_a_takeover_waits_for_the_new_dead_man_without_spinning(sup):
+    """Supervisor and dead-man have real-time priority, so a busy exchange between them would starve everything else on their processor."""
+    sup.start()
+    sup.start_pg(ttl=60000)
+    old = sup.wait_status(deadman_acked=1)["deadman"]
+    link = os.path.join(sup.libexec, "pgregent-deadman")
+    os.unlink(link)
+    os.symlink("/bin/false", link)
+    sup.proc.signal(signal.SIGKILL)
+    sup.proc.wait()
+    seen = len(sup.worker.seen)
+    sup.start(wait=False)
+    sup.worker.wait("WELCOME .* in_handover=1", 10, since=seen)
+    wait_for_rest(old)
+    assert util.alive(old)
+    os.unlink(link)
+    os.symlink(util.program("pgregent-deadman"), link)
+    util.wait_until(lambda: "takeover finished" in sup.proc.text(), 15, "the new dead-man has taken over")
+    assert "FENCE" not in sup.proc.text()
 
 
 def test_one_that_hangs_without_a_signal(sup):

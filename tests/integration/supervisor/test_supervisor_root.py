@@ -353,3 +353,20 @@ def test_hidepid(work, postgres, who):
         assert all(util.dead(p) for p in everything | lost)
     finally:
         s.kill_all()
+
+
+def test_a_takeover_on_one_processor_starves_no_helper(work, postgres):
+    """The supervisor and the old dead-man have real-time priority, and the new helpers start without it."""
+    s = Supervisor(work, postgres, user={}, prefix=["taskset", "-c", str(min(os.sched_getaffinity(0)))])
+    try:
+        s.start()
+        pid = s.start_pg(ttl=60000)
+        s.wait_status(deadman_acked=1)
+        s.proc.signal(signal.SIGKILL)
+        s.proc.wait()
+        s.start(wait=False)
+        util.wait_until(lambda: "takeover finished" in s.proc.text(), 30, "the new dead-man has taken over")
+        assert int(status(s.status()["pid"])["voluntary_ctxt_switches"]) < 1000
+        assert util.alive(pid) and "FENCE" not in s.proc.text()
+    finally:
+        s.kill_all()
