@@ -82,6 +82,7 @@ def update(site):
 def keep_a_removed_node_out(site):
     name = site.rebooted[-1]
     site.machines[name].ok("sh", "-c", "yes | pgregent leave")
+    wait_until(lambda: site.machines["node3"].run("pgregent", "token").returncode == 0, 120, "the other nodes have replaced the authorities", every=1)
     site.play("cluster.yml", "--limit", name + ",node3", fails_with="this node has left its cluster")
     assert site.machines[name].run("systemctl", "is-active", "pgregent").returncode != 0
 
