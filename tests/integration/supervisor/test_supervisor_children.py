@@ -117,7 +117,9 @@ def test_supervisor_has_no_network_and_no_name_service(sup):
         assert protocols and protocols <= {"UNIX", "UNIX-STREAM"}
         with open(f"/proc/{p}/maps") as f:
             libraries = {os.path.basename(line.split()[-1]) for line in f if ".so" in line}
-        known = ("libc.", "libcap.", "ld-linux", "libasan.", "libubsan.", "libm.", "libgcc_s.", "libstdc++.")
+        known = ("libc.", "libcap.", "ld-linux")
+        if any(x.startswith("libasan.") for x in libraries):
+            known += ("libasan.", "libubsan.", "libm.", "libgcc_s.", "libstdc++.", "libdl.", "libpthread.", "librt.")
         assert not [x for x in libraries if not x.startswith(known)], libraries
 
 
