@@ -205,7 +205,7 @@ def test_objects_that_were_copied_from_another_namespace(scope):
 
 
 def test_labels_of_a_standby_cluster(scope):
-    a = scope.tool("a", section=scope.section(standby_leader_label_value="standby", follower_label_value="reader"), ttl=30000, retry=10000)
+    a = scope.tool("a", section=scope.section(standby_leader_label_value="standby", follower_label_value="reader"), ttl=30000)
     member = 'touch value={"role":"%s","state":"running"}'
     a.send("watch")
     assert a.op(member % "replica")["outcome"] == "ok" and scope.labels("a")["role"] == "reader"

@@ -38,7 +38,7 @@ def test_a_waiting_statement_ends_when_its_machine_is_lost(work):
             wait_commits(clients)
             # On a busy machine a client's first connection can time out, and that error must not count as the one awaited below.
             for c in clients:
-                c.errors.clear()
+                c.errors[:] = [e for e in c.errors if not e.endswith("timeout expired")]
             locking.cursor().execute("BEGIN; LOCK t IN SHARE MODE")
             wait_until(lambda: node.sql(WAITING) == str(len(clients)), 60, "each client waits, and has nothing to send again", every=0.5)
             assert [c for c in clients if c.errors] == []

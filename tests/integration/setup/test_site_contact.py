@@ -81,16 +81,18 @@ def test_the_primary_site_keeps_a_node_that_the_other_knows(work):
         link_sites([first], second)
         wait_roles_confirmed(first, second)
         cut(second, True)
+        needed = first.sql("SELECT current_setting('data_directory') || '/pg_wal/' || pg_walfile_name(pg_current_wal_lsn())")
         add_leader(first, successor)
+        # Otherwise the second site could still get this segment from the old leader when the cut heals.
+        first.ok("rm", "-f", needed)
         refused = successor.run("pgregent", "leave", first.name, "--force")
         assert refused.returncode == 1 and "the site site2 has not confirmed" in refused.stderr, refused
         assert first.name in successor.registry()["nodes"]
         cut(second, False)
         wait_until(lambda: successor.name in second.registry()["site"]["nodes"], 60, "the sites are in contact", every=1)
         successor.ok("pgregent", "leave", first.name, "--force")
-        # The successor is a copy from after the cut, so it lacks the WAL that the second site needs next, unless that has come from the old leader.
-        copied = second.run("pgregentctl", "reinit", "site2", "--from-remote", "--force")
-        assert copied.returncode == 0 or "streams from the remote primary" in copied.stderr, copied
+        # The successor is a copy from after the cut, so it lacks the WAL that the second site needs next.
+        second.ok("pgregentctl", "reinit", "site2", "--from-remote", "--force")
         commit([successor], 2)
         wait_rows([second], "1,2")
 
