@@ -11,12 +11,14 @@ import pytest
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "lib"))
 from failures import faults  # noqa: E402
-from basics import servers, util  # noqa: E402
+from basics import admission, servers, util  # noqa: E402
 from doubles.sup import Supervisor  # noqa: E402
 
+BY_LOAD = bool(os.environ.get("PGREGENT_TEST_BY_LOAD"))
 LOG_TAIL = 30000
 # A standby without an upstream says these ten times a second.
 NOISE = ("could not connect to the primary server", "Is the server running on that host", "waiting for WAL to become available")
+admissions = []  # of this process: one at most
 
 
 def pytest_configure(config):
@@ -32,11 +34,30 @@ def pytest_configure(config):
     config.addinivalue_line("markers", "alone: counts processes of its user, measures, or needs free processors; no other test beside it")
 
 
+def shares_servers(item):
+    return any(definitions[-1].scope == "module" for definitions in item._fixtureinfo.name2fixturedefs.values())
+
+
+@pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(items):
+    # Each process would otherwise start a file's shared servers for itself, and keep them running while it waits for its turn.
+    for item in items if BY_LOAD else ():
+        if shares_servers(item):
+            item.add_marker(pytest.mark.xdist_group(item.path.stem))
     if os.geteuid() != 0:
         for item in items:
             if item.get_closest_marker("root"):
                 item.add_marker(pytest.mark.skip(reason="needs root"))
+
+
+@pytest.hookimpl(hookwrapper=True)
+def pytest_runtest_protocol(item, nextitem):
+    """A test without a directory starts no server, so it need not wait. Tests that share their servers wait only once."""
+    if BY_LOAD and "work_base" in item.fixturenames and not admissions:
+        admissions.append(admission.wait_for_turn(os.environ["PGREGENT_TEST_DIR"]))
+    yield
+    if admissions and not (shares_servers(item) and nextitem and nextitem.path == item.path):
+        admissions.pop().close()
 
 
 @pytest.hookimpl(hookwrapper=True)

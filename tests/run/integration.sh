@@ -3,7 +3,7 @@
 # usage: tests/run/integration.sh [--quick | EXPRESSION [PATH...]]
 #   --quick       the tests that tests/integration/quick.txt lists
 #   EXPRESSION    the tests that it selects (pytest -k; "" for all), below the paths or below tests/integration
-# JOBS is the number of tests that run at a time.
+# JOBS is the number of tests that run at a time. Without it the load decides, except with --quick.
 set -u
 cd "$(dirname "$0")/../.." || exit 1
 . tests/run/totals.sh
@@ -26,8 +26,9 @@ if [ "${1:-}" = --quick ]; then
 	root_jobs=(-n 2 --dist loadgroup)
 else
 	tests=("${@:2}")
-	# Some tests of the whole suite keep a processor busy, and others have tight time limits.
-	jobs=${JOBS:-$(nproc)} root_jobs=()
+	# There are more processes than can run at once, and tests/integration/lib/basics/admission.py makes them wait.
+	[ -n "${JOBS:-}" ] || export PGREGENT_TEST_BY_LOAD=1
+	jobs=${JOBS:-$((4 * $(nproc)))} root_jobs=()
 	# The tests that need root take about half as long as all others together, so they get half as many processes.
 	[ "$jobs" -lt 4 ] || root_jobs=(-n $((jobs / 2)) --dist loadgroup)
 	[ -z "${1:-}" ] || pytest+=(-k "$1")
