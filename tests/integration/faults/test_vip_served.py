@@ -240,7 +240,8 @@ def test_a_new_worker_without_the_dcs_demotes_and_gets_the_address_back(machines
     for m in machines:
         m.ok("nft", "delete table inet test")
     # At first the DCS still has the keys from before the outage, in which the demoted member leads.
-    wait_until(lambda: holders(machines, VIP), BOUND, "a primary has the address", every=0.2)
+    wait_until(lambda: any(m.run("curl", "-fsk", f"https://{m.address}:8008/primary").returncode == 0 for m in machines), BOUND, "a primary",
+               every=0.2)
     if wait_cluster(machines, "Quorum Standby", BOUND) is not leader:
         switch_over(machines, leader)
     wait_holder(machines, leader, bound=BOUND)

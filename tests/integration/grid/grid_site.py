@@ -241,7 +241,8 @@ class Site:
     def wait_for_slot_copies(self) -> None:
         """Each standby of the leader's own site has the slots that are meant to survive a change of leader."""
         wanted = "slot_name IN ('permanent_one', 'synchronized_one', 'wal_archive') AND NOT temporary"
-        (count,), = self.sql(f"SELECT count(*) FROM pg_replication_slots WHERE {wanted}")
+        # A standby restarts to copy a logical slot, and libpq tries no further host after one has closed the connection. As text, 0 is true too.
+        count = self.wait_for(f"SELECT count(*)::text FROM pg_replication_slots WHERE {wanted}")
         for m in self.members[:self.nodes] if self.nodes > 1 else []:
             if m.unshare and m not in self.stopped:
                 self.wait_for(f"SELECT count(*) = {count} FROM pg_replication_slots WHERE {wanted} AND restart_lsn IS NOT NULL", on=m)
