@@ -6,7 +6,9 @@ from members.cluster import Cluster, Member
 from basics.util import alive, give_to_pg_user, pg_bin, wait_until
 
 GATED = ("initdb", "pg_basebackup", "pg_rewind")
+# The agent first asks pg_basebackup for its version, and a test that stopped there would never interrupt the backup.
 WRAPPER = """#!/bin/sh
+[ "$1" != --version ] || {{ {run}; exit; }}
 gate() {{
     [ -e '{gates}'/"$1" ] || return 0
     echo $$ > '{gates}'/"$1".at
