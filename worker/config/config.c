@@ -2,7 +2,6 @@
  * change. Worker process. */
 #include "worker/config/config.h"
 
-#include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -212,35 +211,6 @@ static void apply(struct config *cf)
 
 /* ---- dynamic document ---- */
 
-static void save_cache(struct config *cf);
-static void on_cache(struct co *co, void *arg)
-{
-	struct config *cf = arg;
-	buf_done(&cf->cache_text);
-	if (!co->result_ok)
-		log_warning("patroni.dynamic.json: %s", co->result_text);
-	save_cache(cf);
-}
-
-static void save_cache(struct config *cf)
-{
-	if (cf->server->pg.role == PG_ROLE_UNINITIALIZED || !cf->cache_dirty || cf->never_managed ||
-		co_busy(&cf->cache.co))
-		return;
-	AUTO_FREE char *text = json_compact(cf->dynamic);
-	cf->cache_text = (struct buf)BUF_INIT(FILES_READ_MAX);
-	if (text != NULL)
-		buf_adds(&cf->cache_text, text);
-	cf->cache_dirty = false;
-	if (text == NULL || cf->cache_text.failed) {
-		log_warning("could not write patroni.dynamic.json: the configuration is too long");
-		buf_done(&cf->cache_text);
-		return;
-	}
-	cf->cache = (struct seq_put){ .path = "patroni.dynamic.json", .text = &cf->cache_text };
-	co_start(&cf->cache.co, &cf->server->host, seq_put_step, on_cache, cf);
-}
-
 static void on_pid_file(struct host *h, const struct host_reply *r, void *arg)
 {
 	struct config *cf = arg;
@@ -271,7 +241,10 @@ void config_pg_changed(struct config *cf)
 {
 	look_where(cf);
 	cf->never_managed &= cf->server->pg.state != PG_STATE_RUNNING;
-	save_cache(cf);
+	dynamic_file_save(cf);
+	/* A base backup or a rewind before this start may have brought another cluster's file. The
+	 * next change of state replaces it, so that the start does not wait for the write. */
+	cf->cache_dirty |= cf->dynamic_from_store && cf->server->pg.state == PG_STATE_STARTING;
 }
 
 static void adopt_document(struct config *cf, json_t *take)
@@ -285,7 +258,7 @@ static void adopt_document(struct config *cf, json_t *take)
 	if (paused != cf->g->set.pause)
 		log_info("cluster management is %s", cf->g->set.pause ? "paused" : "resumed");
 	upkeep_reload(cf->server, false);
-	save_cache(cf);
+	dynamic_file_save(cf);
 }
 
 static void take_dynamic(struct config *cf)
@@ -326,7 +299,7 @@ void config_take_dynamic(struct config *cf)
 	findings_tell(&cf->told.sizes, &lines, LOG_WARNING, "");
 }
 
-static void take_cached(struct config *cf, const char *text, size_t len)
+void config_take_cached(struct config *cf, const char *text, size_t len)
 {
 	struct err err = ERR_INIT;
 	json_t *doc = json_read(text, len, &err);
@@ -342,26 +315,10 @@ static void take_cached(struct config *cf, const char *text, size_t len)
 	apply(cf);
 }
 
-static void on_cached(struct host *h, const struct host_reply *r, void *arg)
-{
-	struct config *cf = arg;
-	(void)h;
-	cf->never_managed = r->code != ANSWER_OK && r->sys_errno == ENOENT &&
-			    json_is_true(json_path(cf->local.tree, "raft.managed")) &&
-			    cf->server->pg.state != PG_STATE_RUNNING;
-	if (r->code == ANSWER_OK && !cf->dynamic_from_store)
-		take_cached(cf, r->data, r->data_len);
-	/* No response does not mean that there is no file. The next pgregent-files is asked when it
-	 * connects. */
-	cf->cache_asked = r->code != ANSWER_TIMEOUT && !r->no_helper;
-	if (r->code == ANSWER_TIMEOUT)
-		config_load_cache(cf);
-}
-
 void config_take_restored(struct config *cf, const char *text, size_t len)
 {
 	if (!cf->dynamic_from_store) {
-		take_cached(cf, text, len);
+		config_take_cached(cf, text, len);
 		return;
 	}
 	cf->cache_dirty = true;
@@ -377,13 +334,8 @@ void config_hold_workers(struct config *cf)
 
 void config_load_cache(struct config *cf)
 {
-	static const char path[] = "patroni.dynamic.json";
 	look_where(cf);
-	if (cf->cache_asked)
-		return;
-	cf->cache_asked = true;
-	host_files(&cf->server->host, FILES_READ, 0, 0, 0, 0, path, sizeof(path), 30000, on_cached,
-		cf);
+	dynamic_file_load(cf);
 }
 
 enum err_code config_store_refused(const json_t *tree, struct err *err)

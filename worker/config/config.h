@@ -35,6 +35,7 @@ struct config {
 	struct seq_put cache;	 /* ... and is being written, with this text */
 	struct buf cache_text;
 	bool cache_asked;
+	enum pg_mark mark_at_start; /* of the data directory, when that file was read */
 	/* There is no such file, and it is not written before PostgreSQL has run (X195). */
 	bool never_managed;
 	struct adoption adoption;
@@ -82,6 +83,12 @@ void config_take_restored(struct config *cf, const char *text, size_t len);
 void config_hold_workers(struct config *cf); /* see first_hold.h */
 void config_pg_changed(struct config *cf);   /* its role or state */
 void config_send_api(struct config *cf);     /* its settings */
+
+/* dynamic_file.c: patroni.dynamic.json. It passes the text that it has read to
+ * config_take_cached(). */
+void dynamic_file_load(struct config *cf);
+void dynamic_file_save(struct config *cf);
+void config_take_cached(struct config *cf, const char *text, size_t len);
 
 /* overrides.c: the keys below postgresql that c overrides, as a list for each source. */
 json_t *config_overrides(const struct local_config *c);

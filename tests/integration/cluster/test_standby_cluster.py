@@ -1,4 +1,5 @@
 """A standby cluster on the real thing: made from a remote primary, switched over, promoted, demoted again."""
+import concurrent.futures
 import contextlib
 import json
 import os
@@ -216,3 +217,27 @@ def test_a_cluster_without_a_leader_is_promoted(clusters):
     assert "Failing over to n1, which has the most WAL" in out and "cluster is successfully promoted" in out
     n1.sql("INSERT INTO t VALUES (2)")
     assert has(n1, 1)
+
+
+def test_a_new_copy_of_the_remote_primary_does_not_keep_its_saved_configuration(clusters):
+    """If the DCS loses its keys, only this file says that the cluster must not be promoted."""
+    a, b, _ = clusters
+
+    def saved(m):
+        with contextlib.suppress(FileNotFoundError), open(m.dir + "/data/patroni.dynamic.json") as f:
+            return json.load(f)
+    assert "standby_cluster" not in wait_until(lambda: saved(a.members[0]), 20, "the primary saves its configuration")
+    n0 = b.members[0]
+    assert a.members[0].status("/config", "PATCH", {"ignore_slots": [{"name": "late"}]})[0] == 200
+    # The command is refused while the standby leader streams.
+    assert n0.status("/config", "PATCH", {"standby_cluster": {"primary_slot_name": "late"}})[0] == 200
+    wait_until(lambda: logged(n0, 'replication slot "late" does not exist') and
+               json.loads(b.store.get("members/n0")).get("replication_state") != "streaming", 30, "n0 does not stream")
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        reinit = pool.submit(Ctl(b).ok, "reinit", "it", "--from-remote", "--force")
+        wait_until(lambda: reinit.done() or logged(n0, "job started name=pg_basebackup") == 2, 40, "n0 takes a new base backup")
+        a.members[0].sql("SELECT pg_create_physical_replication_slot('late')")
+        reinit.result()
+    for m in b.members:
+        wait_until(lambda: logged(m, "job ended name=pg_basebackup") == 2 and m.streams_from_somebody(), 60, f"{m.name} streams with a new copy")
+        wait_until(lambda: "standby_cluster" in (saved(m) or {}), 20, f"{m.name} saves its own configuration")

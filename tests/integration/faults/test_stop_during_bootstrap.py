@@ -1,4 +1,4 @@
-"""An agent is stopped during its bootstrap, at a moment when no marker file shows that. Its next start creates the cluster."""
+"""An agent is stopped or killed during its bootstrap. Its next start creates the cluster that it had begun."""
 import base64
 import contextlib
 import json
@@ -42,7 +42,9 @@ def test_stop_while_the_initialize_key_is_created(work):
         c.start()
 
 
-def test_stop_during_the_base_backup_of_a_standby_cluster(work):
+@pytest.fixture
+def copying(work):
+    """A standby cluster whose first base backup has copied all files, among them the primary's patroni.dynamic.json."""
     with contextlib.ExitStack() as stack:
         def cluster(name, **dcs):
             os.mkdir(f"{work}/{name}")
@@ -52,14 +54,47 @@ def test_stop_during_the_base_backup_of_a_standby_cluster(work):
 
         primary = cluster("a")
         primary.start()
+        wait_until(lambda: os.path.exists(primary.members[0].dir + "/data/patroni.dynamic.json"), 30, "the primary saves its configuration")
         standby = cluster("b", standby_cluster={"host": "127.0.0.1", "port": primary.members[0].pg})
         m = standby.members[0]
         m.shut("pg_basebackup.after")
         m.start()
         m.arrived("pg_basebackup.after", 60)
-        m.proc.signal(signal.SIGTERM)
-        assert m.proc.wait(60) == 0
-        assert standby.store.get("initialize") is None and m.mark() is None
-        m.open("pg_basebackup.after")
-        m.start()
-        wait_until(lambda: standby.store.get("leader") == m.name and m.streams_from_somebody(), 60, "the standby leader streams")
+        assert "standby_cluster" not in json.loads(pathlib.Path(m.dir, "data/patroni.dynamic.json").read_text())
+        yield standby
+
+
+def becomes_a_standby_cluster(c):
+    m = c.members[0]
+    wait_until(lambda: c.store.get("initialize") and c.store.get("config"), 60, "the bootstrap ends")
+    assert "standby_cluster" in json.loads(c.store.get("config"))
+    wait_until(lambda: c.store.get("leader") == m.name and m.streams_from_somebody(), 60, "the standby leader streams")
+    assert m.count("job started name=initdb") == 0
+
+
+def test_stop_during_the_base_backup_of_a_standby_cluster(copying):
+    m = copying.members[0]
+    m.proc.signal(signal.SIGTERM)
+    assert m.proc.wait(60) == 0
+    assert m.count("job cancelled name=pg_basebackup") == 1
+    # The agent may exit before the copy is removed. It then keeps the marker file, and with it the key, for its next start.
+    assert (copying.store.get("initialize"), m.mark()) in ((None, None), ("", "bootstrap"))
+    m.open("pg_basebackup.after")
+    m.start()
+    becomes_a_standby_cluster(copying)
+
+
+@pytest.mark.parametrize("what", ["worker", "node"])
+def test_a_standby_cluster_does_not_take_the_configuration_in_its_unfinished_copy(copying, what):
+    copying.members[0].hit(what, "pg_basebackup.after")
+    becomes_a_standby_cluster(copying)
+
+
+def test_the_finished_copy_of_a_standby_cluster_does_not_start_as_a_primary(copying):
+    m = copying.members[0]
+    m.node_off()
+    # This is the agent's next step after the base backup, and no program runs between it and the start of PostgreSQL.
+    pathlib.Path(m.dir, "data.unfinished").write_text("roles\n")
+    m.open("pg_basebackup.after")
+    m.start()
+    becomes_a_standby_cluster(copying)
