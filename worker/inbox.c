@@ -224,6 +224,12 @@ static void on_set_aside(void *arg)
 	execute_exit_due(arg);
 }
 
+static void on_mark_read(enum pg_mark mark, void *arg)
+{
+	struct worker *w = arg;
+	dynamic_file_mark_known(&w->config, mark);
+}
+
 static void on_settings_restored(const char *text, size_t len, void *arg)
 {
 	struct worker *w = arg;
@@ -240,6 +246,7 @@ static const struct server_events server_events = { .probed = on_probed,
 	.task_taken = on_task_taken,
 	.restarted = on_restarted,
 	.set_aside = on_set_aside,
+	.mark_read = on_mark_read,
 	.hold_workers = on_hold_workers,
 	.settings_restored = on_settings_restored };
 

@@ -134,6 +134,7 @@ static void do_nothing(void)
 STUB(publish_take_over);
 STUB(config_send_api);
 STUB(config_load_cache);
+STUB(dynamic_file_mark_known);
 STUB(config_reload);
 STUB(observe_keep_proving);
 STUB(observe_files_new);

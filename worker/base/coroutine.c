@@ -33,6 +33,7 @@ static void prepare(struct co *co)
 		host_forget(co->h, co->request);
 	co->request = 0;
 	co->waits_job = false;
+	co->outlasts_cancel = false;
 	PQclear(co->res);
 	co->res = NULL;
 	buf_reset(&co->data);
@@ -140,7 +141,7 @@ void co_cancel(struct co *co)
 		c->cancelled = true;
 		if (c->waits_job)
 			host_job_cancel(c->h, c->request);
-		else if (c->active && c->child == NULL)
+		else if (c->active && c->child == NULL && !c->outlasts_cancel)
 			/* Whatever it waits for, it looks at co->cancelled now. */
 			co_wake(c, co_ticket(c), false, "cancelled");
 	}

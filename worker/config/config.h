@@ -35,7 +35,9 @@ struct config {
 	struct seq_put cache;	 /* ... and is being written, with this text */
 	struct buf cache_text;
 	bool cache_asked;
-	enum pg_mark mark_at_start; /* of the data directory, when that file was read */
+	/* The file's text, until the data directory's marker file has shown whose it is. */
+	struct buf cache_read;
+	bool cache_awaits_mark;
 	/* There is no such file, and it is not written before PostgreSQL has run (X195). */
 	bool never_managed;
 	struct adoption adoption;
@@ -85,8 +87,9 @@ void config_pg_changed(struct config *cf);   /* its role or state */
 void config_send_api(struct config *cf);     /* its settings */
 
 /* dynamic_file.c: patroni.dynamic.json. It passes the text that it has read to
- * config_take_cached(). */
+ * config_take_cached(), once the data directory's marker file is known. */
 void dynamic_file_load(struct config *cf);
+void dynamic_file_mark_known(struct config *cf, enum pg_mark mark);
 void dynamic_file_save(struct config *cf);
 void config_take_cached(struct config *cf, const char *text, size_t len);
 

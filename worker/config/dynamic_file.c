@@ -42,21 +42,29 @@ void dynamic_file_save(struct config *cf)
 /* A bootstrap that copies another cluster copies that cluster's file too. With it, a standby
  * cluster would lose the section standby_cluster, and resume its bootstrap as a primary. A finished
  * restore is meant to keep the settings of its backup. */
-static bool is_of_another_cluster(const struct config *cf)
+static bool is_of_another_cluster(const struct config *cf, enum pg_mark mark)
 {
-	return cf->mark_at_start == PG_MARK_BOOTSTRAP ||
-	       (cf->mark_at_start == PG_MARK_ROLES && cf->g->set.standby_cluster);
+	return mark == PG_MARK_BOOTSTRAP || (mark == PG_MARK_ROLES && cf->g->set.standby_cluster);
 }
 
-static void on_mark(struct host *h, const struct host_reply *r, void *arg)
+void dynamic_file_mark_known(struct config *cf, enum pg_mark mark)
 {
-	struct config *cf = arg;
+	if (!cf->cache_awaits_mark)
+		return;
+	cf->cache_awaits_mark = false;
+	if (!cf->dynamic_from_store && !is_of_another_cluster(cf, mark))
+		config_take_cached(cf, buf_str(&cf->cache_read), cf->cache_read.len);
+	buf_done(&cf->cache_read);
+}
+
+static void on_probed(struct host *h, const struct host_reply *r, void *arg)
+{
 	struct pg_files files;
 	(void)h;
 	if (r->code != ANSWER_OK || r->data_len != sizeof(files))
 		return;
 	memcpy(&files, r->data, sizeof(files));
-	cf->mark_at_start = files.mark;
+	dynamic_file_mark_known(arg, files.mark);
 }
 
 static void on_cached(struct host *h, const struct host_reply *r, void *arg)
@@ -66,8 +74,11 @@ static void on_cached(struct host *h, const struct host_reply *r, void *arg)
 	cf->never_managed = r->code != ANSWER_OK && r->sys_errno == ENOENT &&
 			    json_is_true(json_path(cf->local.tree, "raft.managed")) &&
 			    cf->server->pg.state != PG_STATE_RUNNING;
-	if (r->code == ANSWER_OK && !cf->dynamic_from_store && !is_of_another_cluster(cf))
-		config_take_cached(cf, r->data, r->data_len);
+	if (r->code == ANSWER_OK) {
+		cf->cache_read = (struct buf)BUF_INIT(r->data_len + 1);
+		buf_add(&cf->cache_read, r->data, r->data_len);
+		cf->cache_awaits_mark = true;
+	}
 	/* No response does not mean that there is no file. The next pgregent-files is asked when it
 	 * connects. */
 	cf->cache_asked = r->code != ANSWER_TIMEOUT && !r->no_helper;
@@ -81,8 +92,9 @@ void dynamic_file_load(struct config *cf)
 	if (cf->cache_asked)
 		return;
 	cf->cache_asked = true;
-	/* The responses come in this order, and both before that of the first HA cycle's probe. */
-	host_files(h, FILES_PROBE, 0, 0, 0, 0, NULL, 0, READ_MS, on_mark, cf);
+	/* The responses come in this order, and both before that of the first HA cycle's probe. If
+	 * this probe fails, the first successful probe of an HA cycle decides about the file. */
 	host_files(h, FILES_READ, 0, 0, 0, 0, DYNAMIC_FILE, sizeof(DYNAMIC_FILE), READ_MS,
 		on_cached, cf);
+	host_files(h, FILES_PROBE, 0, 0, 0, 0, NULL, 0, READ_MS, on_probed, cf);
 }

@@ -187,6 +187,7 @@ static void on_files(struct host *h, const struct host_reply *r, void *arg)
 	if (r->code == ANSWER_OK && r->data_len == sizeof(f)) {
 		memcpy(&f, r->data, sizeof(f));
 		f.read_at_ms = srv->files_asked_ms;
+		srv->up->mark_read(f.mark, srv->arg);
 		/* Run pg_controldata if pgregent-files does not know the format of pg_control. */
 		if (control_job_due(&f)) {
 			/* Drop this response if pg_controldata still runs for an earlier one. Its

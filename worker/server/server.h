@@ -24,6 +24,8 @@ struct server_events {
 	void (*task_taken)(enum ha_task task, void *arg); /* `task` is about to start */
 	void (*restarted)(bool ok, enum reply_code code, const char *text, void *arg);
 	void (*set_aside)(void *arg); /* the data directory was renamed, or could not be */
+	/* A probe has read the data directory's marker file, and no HA cycle has used it yet. */
+	void (*mark_read)(enum pg_mark mark, void *arg);
 	/* Passes on the patroni.dynamic.json that a bootstrap restored from the backup
 	 * repository. */
 	void (*settings_restored)(const char *text, size_t len, void *arg);

@@ -14,6 +14,9 @@ from basics.util import wait_until
 from dcs_servers.gate import Gate
 from failures.killrig import make
 
+# A marker file that links to itself stands for any error of the disk.
+UNREADABLE = "Too many levels of symbolic links"
+
 
 @pytest.mark.etcd3
 def test_stop_while_the_initialize_key_is_created(work):
@@ -74,11 +77,13 @@ def becomes_a_standby_cluster(c):
 
 def test_stop_during_the_base_backup_of_a_standby_cluster(copying):
     m = copying.members[0]
+    # The removal of the copy must outlast several HA cycles.
+    for n in range(30000):
+        pathlib.Path(m.dir, f"data/base/1/{100000 + n}").touch()
     m.proc.signal(signal.SIGTERM)
     assert m.proc.wait(60) == 0
     assert m.count("job cancelled name=pg_basebackup") == 1
-    # The agent may exit before the copy is removed. It then keeps the marker file, and with it the key, for its next start.
-    assert (copying.store.get("initialize"), m.mark()) in ((None, None), ("", "bootstrap"))
+    assert (copying.store.get("initialize"), m.mark()) == (None, None)
     m.open("pg_basebackup.after")
     m.start()
     becomes_a_standby_cluster(copying)
@@ -98,3 +103,47 @@ def test_the_finished_copy_of_a_standby_cluster_does_not_start_as_a_primary(copy
     m.open("pg_basebackup.after")
     m.start()
     becomes_a_standby_cluster(copying)
+
+
+def test_the_configuration_in_a_copy_is_not_taken_while_the_marker_file_is_unreadable(copying):
+    m = copying.members[0]
+    m.node_off()
+    marker = pathlib.Path(m.dir, "data.unfinished")
+    kept = marker.rename(marker.with_suffix(".kept"))
+    marker.symlink_to(marker)
+    m.open("pg_basebackup.after")
+    m.start()
+    m.logged(UNREADABLE)
+    kept.rename(marker)
+    becomes_a_standby_cluster(copying)
+
+
+def test_the_saved_configuration_is_taken_once_the_marker_file_is_readable(work):
+    with contextlib.ExitStack() as stack:
+        c = make(work, 1)
+        stack.callback(c.stop)
+        c.start()
+        m = c.members[0]
+        saved = pathlib.Path(m.dir, "data/patroni.dynamic.json")
+        wait_until(lambda: saved.exists() and m.mark() is None, 30, "the bootstrap ends, and the primary saves its configuration")
+        m.proc.signal(signal.SIGTERM)
+        assert m.proc.wait(60) == 0
+        saved.write_text(json.dumps({**json.loads(saved.read_text()), "maximum_lag_on_failover": 4711}))
+        c.store.delete("config")
+        marker = pathlib.Path(m.dir, "data.unfinished")
+        marker.symlink_to(marker)
+        m.start()
+        m.logged(UNREADABLE)
+        marker.unlink()
+        wait_until(lambda: c.store.get("config"), 60, "the leader writes /config again")
+        assert json.loads(c.store.get("config"))["maximum_lag_on_failover"] == 4711
+
+
+def test_an_unfinished_copy_whose_marker_file_is_lost_stays_down(copying):
+    m = copying.members[0]
+    m.node_off()
+    pathlib.Path(m.dir, "data.unfinished").unlink()
+    m.open("pg_basebackup.after")
+    m.start()
+    wait_until(lambda: m.count("initialize key is empty: a bootstrap was interrupted") >= 3, 30, "three HA cycles wait")
+    assert (m.postmaster(), copying.store.get("leader"), m.count("job started name=initdb")) == (None, None, 0)

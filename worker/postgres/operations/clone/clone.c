@@ -21,6 +21,7 @@
 
 #define FILES_MS	    30000
 #define REMOVE_MS	    (24 * 3600 * 1000LL) /* a large directory on a slow disk */
+#define CLEAN_UP_MS	    60000
 #define BASEBACKUP_TRIES    2
 #define BASEBACKUP_PAUSE_MS 5000
 #define SYNC_LOOK_MS	    100
@@ -194,9 +195,16 @@ static void mark_as_restored(struct seq_clone *s)
 		FILES_MS);
 }
 
-static void remove_data(struct co *co)
+static void remove_data(struct co *co, int64_t timeout_ms)
 {
-	co_files(co, FILES_REMOVE_DATA_DIR, 0, FILES_DIR_DISPOSABLE, 0, NULL, 0, REMOVE_MS);
+	co_files(co, FILES_REMOVE_DATA_DIR, 0, FILES_DIR_DISPOSABLE, 0, NULL, 0, timeout_ms);
+}
+
+/* A stopping agent deletes /initialize only once its bootstrap has left nothing to resume. If the
+ * key stayed, the other members would wait for this one. */
+static bool cleans_up_before_exit(const struct seq_clone *s)
+{
+	return s->co.cancelled && s->mark == PG_MARK_BOOTSTRAP;
 }
 
 static void mark_for_method(struct seq_clone *s)
@@ -328,7 +336,7 @@ void seq_clone_step(struct co *co)
 			s->dir_token = FILES_DIR_DISPOSABLE;
 			s->filled_token = 0;
 			if (!s->keep_data) {
-				remove_data(co);
+				remove_data(co, REMOVE_MS);
 				CO_WAIT(co);
 				if (!co->ok) {
 					log_error("could not remove the data directory: %s",
@@ -391,10 +399,12 @@ void seq_clone_step(struct co *co)
 			break;
 	}
 	if (!s->keep_data) {
-		remove_data(co);
+		remove_data(co, cleans_up_before_exit(s) ? CLEAN_UP_MS : REMOVE_MS);
+		co->outlasts_cancel = cleans_up_before_exit(s);
 		CO_WAIT(co);
 		if (co->ok) {
 			mark_data_dir(co, PG_MARK_NONE);
+			co->outlasts_cancel = cleans_up_before_exit(s);
 			CO_WAIT(co);
 		}
 	}
