@@ -295,6 +295,9 @@ def test_unlogged_tables_that_a_switchover_has_emptied(make):
     op.gone("unlogged_tables_emptied")
     op.edit("-s", "ignore_conditions=null")
     op.finds("unlogged_tables_emptied", n1, "in database postgres", "TRUNCATE")
+    # pg_stat_file() has whole seconds, so a table that is written in the second of the promotion counts as emptied by it.
+    later = "SELECT now() > modification + '1.1 s' FROM pg_stat_file('pg_wal/00000002.history')"
+    wait_until(lambda: n1.sql(later) == [(True,)], 10, "the second of the promotion is over")
     n1.sql("TRUNCATE carts; ALTER SEQUENCE numbers RESTART WITH 100; CREATE UNLOGGED TABLE later AS SELECT 1")
     op.gone("unlogged_tables_emptied")
 
