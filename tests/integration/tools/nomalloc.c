@@ -1,18 +1,17 @@
 /* The supervisor itself, with its allocations counted: once its loop has polled for the first time
- * none is allowed. The first one prints a line and ends the process with status 99. Built with the
- * address sanitizer, whose hook sees every malloc, calloc, realloc and the like, also those inside
- * the C library. */
+ * none is allowed. The first one prints a line and ends the process with status 99. */
 #include <poll.h>
 #include <stddef.h>
 #include <stdlib.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
+#include "tests/integration/tools/allocation_hook.h"
+
 static int polls;
 static pid_t owner;
 static void *volatile kept;
 
-void __sanitizer_malloc_hook(const volatile void *ptr, size_t size);
 void __sanitizer_malloc_hook(const volatile void *ptr, size_t size)
 {
 	(void)ptr;
@@ -33,9 +32,9 @@ static int counted_poll(struct pollfd *fds, nfds_t n, int timeout_ms)
 	 */
 	if (timeout_ms == -1 && polls++ == 0)
 		owner = getpid();
-	/* So that the test can see that the count works. */
+	/* So that the test can see that the count works, also inside the C library. */
 	if (polls == 3 && getenv(path) != NULL)
-		kept = malloc(10);
+		kept = realpath("/", NULL);
 	struct timespec ts = { timeout_ms / 1000, (long)(timeout_ms % 1000) * 1000000 };
 	return (int)syscall(SYS_ppoll, fds, n, timeout_ms < 0 ? NULL : &ts, NULL, 0);
 }
