@@ -370,6 +370,21 @@ static void begin(struct kube_write *w)
 		look(w);
 }
 
+/* kube_pod_check() writes the member key too, so two writes can be on their way. The older one is
+ * repeated after a conflict, and must not undo the newer one then. */
+static void take_member_key(struct kube *k, const char *value)
+{
+	free(k->member);
+	k->member = strdup(value);
+	for (struct kube_write *w = k->writes; w != NULL; w = w->next) {
+		if (w->slot == KUBE_POD) {
+			free(w->value);
+			w->value = strdup(value);
+			INVARIANT(w->value != NULL);
+		}
+	}
+}
+
 void kube_write(struct dcs_layer *l, const struct dcs_call *call, const char *guard,
 	const char *lease, const struct dcs_way *way)
 {
@@ -383,10 +398,8 @@ void kube_write(struct dcs_layer *l, const struct dcs_call *call, const char *gu
 	bool fits = str_copy(w->guard, sizeof(w->guard), guard != NULL ? guard : "") &&
 		    str_copy(w->lease, sizeof(w->lease), lease != NULL ? lease : "");
 	INVARIANT(fits && (w->value != NULL || call->act == DCS_ACT_DELETE));
-	if (w->slot == KUBE_POD) {
-		free(k->member);
-		k->member = strdup(call->value);
-	}
+	if (w->slot == KUBE_POD)
+		take_member_key(k, call->value);
 	begin(w);
 }
 

@@ -194,6 +194,28 @@ static void labels_that_do_not_stay(void **state)
 	answer(k, 200, pod("3"), false);
 }
 
+/* The write of the labels has the member key too, and loses against a newer one. */
+static void labels_bring_no_older_member_key_back(void **state)
+{
+	static const char newer[] = "{\"role\":\"replica\",\"state\":\"running\"}";
+	struct kube *k = *state;
+	know(k, true, pod("1"));
+	k->member = strdup("{\"role\":\"demoted\",\"state\":\"running\"}");
+	kube_pod_check(k);
+	struct kube_request of_labels = asked;
+	asked = (struct kube_request){ 0 };
+	kube_write(&k->l,
+		&(struct dcs_call){ .act = DCS_ACT_PUT, .key = "members/a", .value = newer }, NULL,
+		NULL, &way);
+	answer(k, 200, pod("2"), false);
+	asked = of_labels;
+	answer(k, 409, NULL, false);
+	answer(k, 200, pod("2"), false);
+	assert_string_equal(sent("metadata.annotations.status"), newer);
+	assert_string_equal(sent("metadata.labels.role"), "replica");
+	answer(k, 403, NULL, false);
+}
+
 static void leader_is(struct kube *k, const char *name)
 {
 	struct cluster *c = kube_cluster(k, 0);
@@ -310,6 +332,7 @@ int main(void)
 		T(a_key_that_was_taken),
 		T(a_lease_that_is_not_listed_any_more),
 		T(labels_that_do_not_stay),
+		T(labels_bring_no_older_member_key_back),
 		T(another_pod_of_my_name),
 		T(the_leader_is_among_too_many_pods),
 		T(a_new_object_has_no_empty_notes),
