@@ -294,13 +294,17 @@ def test_pods_on_one_kubernetes_node_are_lost_together(install):
     def may_fail():
         return json.loads(shop.leader.run("pgregentctl", "status", "--format", "json").stdout)["health"]["may_fail"]
 
+    def status():
+        return shop.leader.run("pgregentctl", "status").stdout
+
     place("shop-0", "one")
     place("shop-1", "two")
     wait_until(lambda: may_fail()["nodes"] == 1, 90, may_fail, every=1)
     place("shop-2", "one")
     wait_until(lambda: may_fail()["nodes"] == 0, 10, may_fail, every=0.5)
     assert may_fail()["text"] == "none: shop-0 and shop-2 are on the same Kubernetes node"
-    assert "no: members share a Kubernetes node" in str(shop.leader.run("pgregentctl", "status").stdout)
+    # Until the last pod is a quorum standby, Reboot gives that as its reason.
+    wait_until(lambda: "no: members share a Kubernetes node" in status(), 60, status, every=0.5)
 
 
 def test_with_configmaps_the_new_leader_takes_the_label_from_a_lost_one(namespace, pki):  # noqa: F811
