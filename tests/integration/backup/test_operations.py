@@ -166,6 +166,8 @@ def test_a_restore_and_an_upgrade_start_at_once(backups, work):
             assert sorted(code for code, _, _ in results) == [200, 409], results
             restores = b.stored().get("phase") == "preparing"
             assert restores != (u.stored().get("phase") == "preparing")
+            # pgregentctl asks n0, which learns of a start on n1 only with its next read of the DCS.
+            wait_until(lambda: not restores or "phase preparing" in b.ctl("restore"), BOUND, "the restore is shown")
             b.ctl(*(("restore", "--undo") if restores else ("pg-upgrade", "--back")))
             wait_until(lambda: phases_of(n0) == phases_of(n1) == {}, BOUND, lambda: phases_of(n0))
 
