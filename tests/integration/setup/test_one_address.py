@@ -29,11 +29,15 @@ def conditions(m):
     return {(c["name"], c["member"]): c["message"] for c in json.loads(m.run("pgregentctl", "status", "--format", "json").stdout)["conditions"]}
 
 
-def switch_over(machines, leader):
+def switch_over_at_once(machines, leader):
     successor = next(m for m in machines if m is not leader)
-    wait_ok(leader)
     assert "Successfully" in leader.ok("pgregentctl", "switchover", "--candidate", successor.name, "--force")
     return successor
+
+
+def switch_over(machines, leader):
+    wait_ok(leader)
+    return switch_over_at_once(machines, leader)
 
 
 def refusal(machines, **how):
@@ -251,7 +255,8 @@ def test_the_address_never_outlives_its_lease(machines, address):
         # Another machine has taken the address meanwhile.
         wait_ok(leader)
         ip("address", "add", address, "dev", "switch", *(["nodad"] if ":" in address else []))
-        leader = switch_over(machines, leader)
+        wait_until(lambda: ("vip_conflict", leader.name) in conditions(leader), 30, lambda: conditions(leader), every=1)
+        leader = switch_over_at_once(machines, leader)
         wait_until(lambda: "02:78:00:00:00:fe" in conditions(leader).get(("vip_fails", leader.name), ""), 30, lambda: conditions(leader), every=1)
         assert holders(machines, address) == []
         ip("address", "delete", f"{address}/{128 if ':' in address else 32}", "dev", "switch")
