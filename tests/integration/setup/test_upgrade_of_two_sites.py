@@ -72,8 +72,11 @@ def wait_all_rows(machines, clients):
         wait_until(lambda: not wanted - collections.Counter(json.loads(ask(m, query) or "{}")), BOUND, lambda: status(m), every=1)
 
 
+@pytest.mark.alone
 @pytest.mark.parametrize("order", ["primary site first", "standby site first"])
 def test_two_sites_of_the_last_release_are_upgraded_under_load(work, order):
+    """A cluster of 0.4.0 has a ttl of 8 s, so the leader's new agent must renew the lease within 5 s. With sanitizers, and beside other
+    tests with several machines, it can need longer. The leader then steps down, as it must."""
     with machines_on_bridge(work, 5) as machines, Webhook("10.78.0.254") as webhook:
         first, second = machines[:3], machines[3:]
         make_sites(work, first, second, webhook)
