@@ -26,14 +26,25 @@ OUTSIDE_SETTINGS = {"listen_addresses": OUTSIDE, "unix_socket_directories": "", 
                     "max_logical_replication_workers": 8, "max_worker_processes": 12, "wal_retrieve_retry_interval": "2s",
                     "wal_receiver_timeout": "20s", "wal_sender_timeout": "20s"}
 WRITE_EVERY = 0.1
+LOGIN_TRIES = 3
 TRUST_OUTSIDE = f"hostnossl all,replication postgres {OUTSIDE}/32 trust"
 # An adopted server's machine has this address too, and its clients use it even before pgregent move switches to it.
 NEXT_ADDRESS = "10.78.0.11"
 
 
+def log_in(conninfo: str) -> psycopg2.extensions.connection:
+    """A standby restarts to copy a logical slot, and libpq tries no further host after one has closed the connection."""
+    for tries_left in reversed(range(LOGIN_TRIES)):
+        try:
+            return psycopg2.connect(conninfo, options=f"-c statement_timeout={BOUND}s")
+        except psycopg2.OperationalError as e:
+            if tries_left == 0 or "server closed the connection unexpectedly" not in str(e):
+                raise
+
+
 def query(conninfo: str, *statements: str) -> list[tuple]:
     """The rows of the last statement."""
-    with contextlib.closing(psycopg2.connect(conninfo, options=f"-c statement_timeout={BOUND}s")) as conn:
+    with contextlib.closing(log_in(conninfo)) as conn:
         conn.autocommit = True
         cursor = conn.cursor()
         for statement in statements:
