@@ -9,6 +9,7 @@ import socket
 import subprocess
 import tarfile
 
+from features.archive_rig import complete_files
 from features.backup_rig import BOUND, aside, fetched, newer_pgbackrest, kill_node, set_section
 from members.incidents import FastMember, edit_file, power_off, settings, stop
 from features.pg_upgrade_rig import Upgrade
@@ -185,7 +186,7 @@ def test_a_repository_that_hangs_does_not_hold_crash_recovery(backups):
     b.wait_rows([1])
     assert "before it can be lost" in n0.proc.text()
     b.release("pgbackrest-archive-push")
-    wait_until(lambda: glob.glob(f"{b.section['repository']}/archive/**/{segment}-*", recursive=True), BOUND, "the segment is archived", 0.5)
+    wait_until(lambda: complete_files(f"{b.section['repository']}/archive/**/{segment}-*"), BOUND, "the segment is archived", 0.5)
 
 
 def test_a_leader_in_an_earlier_time_zone_takes_backups(backups, monkeypatch):

@@ -10,6 +10,7 @@ import time
 
 import pytest
 
+from features.archive_rig import complete_files
 from features.backup_rig import BOUND, set_section
 from members.incidents import edit_file, settings
 from features.repository_rig import backup_entries, full_backup, labels, reload_section
@@ -22,7 +23,7 @@ def write_segment(b, value):
 
 
 def wait_archived(pattern):
-    wait_until(lambda: glob.glob(pattern), BOUND, "the archive has " + pattern, 0.2)
+    wait_until(lambda: complete_files(pattern), BOUND, "the archive has " + pattern, 0.2)
 
 
 def remembered(b):

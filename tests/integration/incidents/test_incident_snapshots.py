@@ -11,6 +11,7 @@ import psycopg2
 import pytest
 
 from basics.util import below_named, descendants, free_port, give_to_pg_user, pg_bin, wait_until
+from features.archive_rig import complete_files
 from members.incidents import BOUND, frozen, reconfigure, settings, start, stop
 from namespaces.machines import CONFIG, STATE, etcdctl, machines_on_bridge, token_in, wait_cluster
 
@@ -171,7 +172,7 @@ def test_the_commits_of_later_timelines_can_be_reached_after_a_return(work):
         switch_to(second)
         switch_to(first)
         last = first.sql("SELECT pg_walfile_name(pg_switch_wal())")
-        wait_until(lambda: glob.glob(f"{repository}/archive/main/*/*/{last}-*"), BOUND, "the archive has that WAL")
+        wait_until(lambda: complete_files(f"{repository}/archive/main/*/*/{last}-*"), BOUND, "the archive has that WAL")
 
         for m in pair:
             m.power_off()

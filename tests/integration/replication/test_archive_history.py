@@ -1,6 +1,5 @@
 """A restore to the latest timeline is complete although a timeline ID was skipped: the primary closes the gap among the archive's history
 files, keeps a real file of that ID, and never blocks PostgreSQL's archiver."""
-import glob
 import os
 import pathlib
 import shutil
@@ -9,6 +8,7 @@ import subprocess
 
 import pytest
 
+from features.archive_rig import complete_files
 from members.cluster import Cluster
 from basics.util import Postgres, Process, as_pg_user, give_to_pg_user, run_pg, wait_until
 
@@ -119,7 +119,7 @@ class Repository(Archive):
             self.run(f"--pg1-path={n0.dir}/data", f"--pg1-port={n0.pg}", f"--pg1-socket-path={n0.dir}", "--pg1-user=postgres", command)
 
     def has(self, name):
-        return bool(glob.glob(f"{self.dir}/archive/shop/**/{name}*", recursive=True))
+        return bool(complete_files(f"{self.dir}/archive/shop/**/{name}*"))
 
     def restore_settings(self):
         """pgBackRest writes restore_command itself, with the path of the directory. The server runs in a copy of it."""

@@ -6,6 +6,7 @@ import os
 import pytest
 
 from namespaces.machines import CONFIG, connect, create_application, etcdctl, machines_on_bridge, token_in, wait_cluster
+from features.archive_rig import complete_files
 from features.pg_upgrade_rig import programs_of
 from basics.util import give_to_pg_user, wait_until
 
@@ -143,7 +144,7 @@ def test_all_machines_are_lost(work, repository):
         assert "bootstrap_from" not in second.read(CONFIG) and "repo: secret" not in first.logged() + second.logged()
         first.ok("pgregentctl", "switchover", "--candidate", second.name, "--force")
         timeline = second.sql("SELECT left(pg_walfile_name(pg_switch_wal()), 8)")
-        wait_until(lambda: glob.glob(f"{repository}/archive/main-2*/*/{timeline}*/*"), 60, "the new leader archives")
+        wait_until(lambda: complete_files(f"{repository}/archive/main-2*/*/{timeline}*/*"), 60, "the new leader archives")
         assert files_of(repository, "main") == before
 
 

@@ -11,11 +11,16 @@ from members.cluster import Member
 from members.incidents import power_off
 
 
+def complete_files(pattern: str) -> list[str]:
+    """pgBackRest writes each file under a temporary name that begins like its final one."""
+    return [path for path in glob.glob(pattern, recursive=True) if not path.endswith(".tmp")]
+
+
 def archived(b: Backups, prefix: str) -> list[str]:
     """The history files and segments whose names begin like this."""
     top = b.base + "/repo/archive/*/*/"
-    paths = glob.glob(top + prefix + "*.history") + glob.glob(top + "*/" + prefix + "*")
-    return sorted(os.path.basename(path).split("-")[0] for path in paths if not path.endswith((".backup", ".tmp")))
+    paths = complete_files(top + prefix + "*.history") + complete_files(top + "*/" + prefix + "*")
+    return sorted(os.path.basename(path).split("-")[0] for path in paths if not path.endswith(".backup"))
 
 
 def complete_segment(m: Member) -> str:
