@@ -15,7 +15,11 @@ from members.incidents import BOUND, FastMember, Operator, power_off, reconfigur
 
 
 def start_notifying(make, webhook, n, **dcs):
-    return start(make, n, member=functools.partial(FastMember, extra=f"notify:\n  secret_url: {webhook.url}\n"), **dcs)
+    c, op = start(make, n, member=functools.partial(FastMember, extra=f"notify:\n  secret_url: {webhook.url}\n"), **dcs)
+    # The first leader that the members see is no change, so a switchover before that would not be notified.
+    for m in c.members:
+        wait_until(lambda: c.store.json("members/" + m.name).get("notify", {}).get("leader", {}).get("name"), BOUND, m.name + " has seen the leader")
+    return c, op
 
 
 def wait_calm(op, webhook):
