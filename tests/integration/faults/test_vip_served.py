@@ -242,8 +242,8 @@ def test_a_new_worker_without_the_dcs_demotes_and_gets_the_address_back(machines
     # At first the DCS still has the keys from before the outage, in which the demoted member leads. Its own list shows them even longer.
     primary = wait_until(lambda: next((m for m in machines if m.run("curl", "-fsk", f"https://{m.address}:8008/primary").returncode == 0), None),
                          BOUND, "a primary", every=0.2)
+    wait_until(lambda: wait_cluster(machines, "Quorum Standby", BOUND) is primary, BOUND, "the list shows the primary", every=0.2)
     if primary is not leader:
-        wait_until(lambda: wait_cluster(machines, "Quorum Standby", BOUND) is primary, BOUND, "the list shows the new leader", every=0.2)
         switch_over(machines, leader)
     wait_holder(machines, leader, bound=BOUND)
     assert holder_id() == before
