@@ -34,7 +34,8 @@ NEXT_ADDRESS = "10.78.0.11"
 
 def log_in(conninfo: str) -> psycopg2.extensions.connection:
     """A standby restarts to copy a logical slot, and libpq tries no further host after one has closed the connection."""
-    for tries_left in reversed(range(LOGIN_TRIES)):
+    has_several_hosts = "," in psycopg2.extensions.parse_dsn(conninfo).get("host", "")
+    for tries_left in reversed(range(LOGIN_TRIES if has_several_hosts else 1)):
         try:
             return psycopg2.connect(conninfo, options=f"-c statement_timeout={BOUND}s")
         except psycopg2.OperationalError as e:
