@@ -16,7 +16,7 @@ from members.incidents import BOUND, FastMember, Operator, power_off, reconfigur
 
 def start_notifying(make, webhook, n, **dcs):
     c, op = start(make, n, member=functools.partial(FastMember, extra=f"notify:\n  secret_url: {webhook.url}\n"), **dcs)
-    # The first leader that the members see is no change, so a switchover before that would not be notified.
+    # The members send no notification for the first leader that they see, so a switchover must come after that.
     for m in c.members:
         wait_until(lambda: c.store.json("members/" + m.name).get("notify", {}).get("leader", {}).get("name"), BOUND, m.name + " has seen the leader")
     return c, op
