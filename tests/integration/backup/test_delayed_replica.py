@@ -34,6 +34,11 @@ def test_its_slot_advances_while_it_reads_the_archive(backups):
     """After a lost connection PostgreSQL streams again only at the end of the archive, which such a replica never reaches."""
     b = backups()
     n0, n1 = start_delayed(b, "8s")
+    # The slot is created again to clear its xmin, and then begins at the last checkpoint. A checkpoint during the test
+    # would move it forward without any advance, and even past the replica.
+    n0.sql("ALTER SYSTEM SET max_wal_size = '8GB'")
+    n0.sql("SELECT pg_reload_conf()")
+    wait_until(lambda: n0.sql("SHOW max_wal_size") == [("8GB",)], BOUND, "the new max_wal_size applies")
     n1.sql("ALTER SYSTEM SET hot_standby_feedback = on")
     n1.sql("SELECT pg_reload_conf()")
     holds_vacuum = "SELECT xmin IS NOT NULL FROM pg_replication_slots WHERE slot_name = 'n1'"
