@@ -27,6 +27,8 @@ OUTSIDE_SETTINGS = {"listen_addresses": OUTSIDE, "unix_socket_directories": "", 
                     "wal_receiver_timeout": "20s", "wal_sender_timeout": "20s"}
 WRITE_EVERY = 0.1
 LOGIN_TRIES = 3
+# What a client reads if the server shuts down during the login. It depends on how far the login has come.
+LOGIN_CUT_SHORT = ("server closed the connection unexpectedly", "terminating connection due to administrator command")
 TRUST_OUTSIDE = f"hostnossl all,replication postgres {OUTSIDE}/32 trust"
 # An adopted server's machine has this address too, and its clients use it even before pgregent move switches to it.
 NEXT_ADDRESS = "10.78.0.11"
@@ -39,7 +41,7 @@ def log_in(conninfo: str) -> psycopg2.extensions.connection:
         try:
             return psycopg2.connect(conninfo, options=f"-c statement_timeout={BOUND}s")
         except psycopg2.OperationalError as e:
-            if tries_left == 0 or "server closed the connection unexpectedly" not in str(e):
+            if tries_left == 0 or not any(text in str(e) for text in LOGIN_CUT_SHORT):
                 raise
 
 
