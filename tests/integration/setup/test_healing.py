@@ -1,4 +1,8 @@
 """What a node of pgregent init does unaided after its machine has come back."""
+import base64
+import contextlib
+import itertools
+import json
 import os
 import re
 import shutil
@@ -25,6 +29,12 @@ def boot(machine):
     machine.start("pgregent", CONFIG)
 
 
+def config_in_etcd(machine):
+    """None until the machine's own etcd has caught up with the others, because the read is linearizable."""
+    with contextlib.suppress(AssertionError):
+        return json.loads(base64.b64decode(etcdctl(machine, "get", "/service/main/config")["kvs"][0]["value"]))
+
+
 def test_a_damaged_or_rolled_back_etcd_rejoins(work):
     with machines_on_bridge(work, 3) as machines:
         first, second, third = machines
@@ -34,15 +44,14 @@ def test_a_damaged_or_rolled_back_etcd_rejoins(work):
 
         def roll_back():
             shutil.rmtree(data)
-            os.rename(data + ".copy", data)
+            subprocess.run(["cp", "-a", data + ".copy", data], check=True)
 
         def truncate():
             os.truncate(data + "/member/snap/db", 6000)
-        third.power_off()
-        third.power_on()
-        third.ok("cp", "-a", data[len(third.disk):], data[len(third.disk):] + ".copy")
-        third.start("pgregent", CONFIG)
-        for row, damage in enumerate((roll_back, truncate)):
+
+        def rejoin_after(damage):
+            """Returns whether the agent has replaced etcd's data."""
+            row = next(rows)
             wait_voters(first, machines)
             first.ok("pgregentctl", "edit-config", "--force", "-s", f"maximum_lag_on_failover={2000000 + row}")
             wait_until(lambda: third.run("pgregentctl", "status").returncode == 0, BOUND, "the cluster is healthy", 0.5)
@@ -50,9 +59,19 @@ def test_a_damaged_or_rolled_back_etcd_rejoins(work):
             damage()
             shutil.rmtree(data + ".removed", ignore_errors=True)
             boot(third)
-            wait_until(lambda: os.path.isdir(data + ".removed"), BOUND, lambda: f"{damage.__name__}: {third.logged()[-2000:]}")
+            config = wait_until(lambda: config_in_etcd(third), BOUND, lambda: f"{damage.__name__}: {third.logged()[-2000:]}", 0.5)
+            assert config["maximum_lag_on_failover"] == 2000000 + row
             wait_until(lambda: third.run("pgregentctl", "status").returncode == 0, BOUND, "the node votes again", 0.5)
             assert insert([first], row)
+            return os.path.isdir(data + ".removed")
+        rows = itertools.count()
+        third.power_off()
+        third.power_on()
+        third.ok("cp", "-a", data[len(third.disk):], data[len(third.disk):] + ".copy")
+        third.start("pgregent", CONFIG)
+        # If a write reaches the old log before the first heartbeat, etcd catches up by itself and leaves the agent nothing to repair.
+        assert any(rejoin_after(roll_back) for _ in range(4)), "etcd never failed on its old log"
+        assert rejoin_after(truncate)
         wait_voters(first, machines)
         assert first.sql("SELECT pg_postmaster_start_time()") == started
 
