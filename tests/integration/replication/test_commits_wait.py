@@ -9,7 +9,7 @@ import pytest
 
 from members.incidents import connect, settings
 from members.sync_key import promise, wait_promise
-from basics.util import alive, freeze, wait_until
+from basics.util import freeze, wait_until
 
 TIMINGS = {"ttl": 20, "retry_timeout": 6}
 
@@ -21,8 +21,9 @@ def frozen(*pids):
     try:
         yield
     finally:
-        for pid in filter(alive, pids):
-            os.kill(pid, signal.SIGCONT)
+        for pid in pids:
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(pid, signal.SIGCONT)
 
 
 def backend(m, kind):
