@@ -7,6 +7,7 @@ import psycopg2
 import psycopg2.extras
 import pytest
 
+from failures.faults import thawed
 from members.incidents import connect, settings
 from members.sync_key import promise, wait_promise
 from basics.util import freeze, wait_until
@@ -21,9 +22,7 @@ def frozen(*pids):
     try:
         yield
     finally:
-        for pid in pids:
-            with contextlib.suppress(ProcessLookupError):
-                os.kill(pid, signal.SIGCONT)
+        thawed(pids)
 
 
 def backend(m, kind):

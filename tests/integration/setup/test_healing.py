@@ -44,7 +44,7 @@ def test_a_damaged_or_rolled_back_etcd_rejoins(work):
 
         def roll_back():
             shutil.rmtree(data)
-            subprocess.run(["cp", "-a", data + ".copy", data], check=True)
+            subprocess.run(["cp", "-a", data + ".copy", data], check=True, timeout=BOUND)
 
         def truncate():
             os.truncate(data + "/member/snap/db", 6000)
