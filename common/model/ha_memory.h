@@ -500,6 +500,7 @@ struct ha_stray_memory {
 	bool blocks_race;      /* its LSN may keep the leader race from having a winner */
 	struct wal_position crash_end; /* of the WAL before its crash recovery; LSN 0 = none ran */
 	bool crash_end_is_new;	       /* it has not been compared with /status yet */
+	bool crash_recovered;	       /* that recovery wrote the last records of its WAL */
 	int64_t awaited_ms;   /* since when it has waited for a standby to compare it with */
 	int64_t kept_down_ms; /* since when a standby with more WAL has delayed its start */
 };

@@ -133,9 +133,10 @@ void pgctx_set_callback(struct pgctx *p, enum pg_callback callback)
 	p->callback_pending = callback;
 }
 
-void pgctx_set_own_wal(struct pgctx *p, bool own_wal)
+void pgctx_set_own_wal(struct pgctx *p, bool own_wal, bool crash_recovered)
 {
 	p->own_wal = own_wal;
+	p->crash_recovered = crash_recovered;
 }
 
 void pgctx_set_promote_committed(struct pgctx *p, bool committed)

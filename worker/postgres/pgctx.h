@@ -153,7 +153,8 @@ struct pgctx {
 		((struct co *)0)->note)]; /* worker/postgres/operations/lifecycle/socket_locks.c:
 					     its last warning */
 	bool promote_committed;
-	bool own_wal; /* as the HA rules knew when the task began (X255) */
+	/* As the HA rules knew when the task began (X255, X350). */
+	bool own_wal, crash_recovered;
 	char last_error[480];
 	/* What was told last, so that the same is not told again:
 	 * worker/postgres/operations/wal/controldata_job.c, rewind.c. */
@@ -183,7 +184,7 @@ void pgctx_set_bootstrapping(struct pgctx *p, bool on);
 void pgctx_set_accept_due(struct pgctx *p, bool due);
 void pgctx_set_callback(struct pgctx *p, enum pg_callback callback);
 void pgctx_set_promote_committed(struct pgctx *p, bool committed);
-void pgctx_set_own_wal(struct pgctx *p, bool own_wal);
+void pgctx_set_own_wal(struct pgctx *p, bool own_wal, bool crash_recovered);
 void pgctx_set_error(struct pgctx *p, const char *text);
 /* source may be NULL. */
 void pgctx_set_long_job(

@@ -1,13 +1,15 @@
 """One member's storage loses or damages WAL that it had flushed. The others have every commit, and must keep it."""
 import json
 import os
+import shutil
 import signal
+import subprocess
 
 import psycopg2
 import pytest
 
 from basics.util import freeze, wait_until
-from members.incidents import BOUND, Operator, aside, power_off, reconfigure, settings, start, stop
+from members.incidents import BOUND, CALM, Operator, aside, edit_file, power_off, reconfigure, settings, start, stop
 from members.sync_key import wait_promise
 
 # With archive_mode, crash recovery ends in the next segment, so the LSN of the damaged leader is the highest.
@@ -78,13 +80,13 @@ def test_a_standby_shows_that_the_last_leader_has_lost_wal(make, mode):
     assert leader is not n0 and leader.sql(COUNT) == [(1000,)]
 
 
-@pytest.mark.parametrize("mode", ["quorum", False])
-def test_the_winner_does_not_stream_the_crash_recovery_over_its_wal(make, mode):
+@pytest.mark.parametrize("mode, promotion_s", [("quorum", 5), (False, 5), ("quorum", CALM["ttl"] + 5)])
+def test_the_winner_does_not_stream_the_crash_recovery_over_its_wal(make, mode, promotion_s):
     """A standby streams from the beginning of its last segment, and keeps its old upstream until it is promoted."""
-    c = three(make, mode)
+    c = three(make, mode, primary_outage_timeout=600)
     n0 = c.members[0]
     for m in c.others(n0):
-        m.put("pre_promote", "sleep 5")
+        m.put("pre_promote", f"sleep {promotion_s}")
         m.sql("ALTER SYSTEM SET wal_retrieve_retry_interval = 100")
         m.sql("SELECT pg_reload_conf()")
     freeze(n0.helper("worker"))
@@ -95,6 +97,30 @@ def test_the_winner_does_not_stream_the_crash_recovery_over_its_wal(make, mode):
     n0.start()
     leader = c.wait_leader(BOUND, but=n0)
     assert read_page(leader, "00000002" + name[8:], offset) == commits
+
+
+def test_a_former_leader_that_runs_before_the_promotion_does_not_blame_the_new_one(make):
+    """It is a standby by the time of its divergence check, but its crash recovery wrote the end of its WAL."""
+    c, _ = start(make, 2, maximum_lag_on_failover=1 << 30, postgresql=settings(remove_data_directory_on_diverged_timelines=True))
+    n0, n1 = c.members
+    data = f"{n0.dir}/data"
+    n0.sql("CREATE TABLE t (i int)")
+    n0.sql("CHECKPOINT", timeout=BOUND)
+    subprocess.run(["cp", "-a", data, data + ".snapshot"], check=True, timeout=BOUND)
+    for _ in range(3):
+        n0.sql("SELECT pg_switch_wal()")
+        commit_rows(c)
+    for m in (n1, n0):
+        power_off(m)
+    shutil.rmtree(data)
+    os.rename(data + ".snapshot", data)
+    edit_file(n0, "tags: {}", "tags: {nofailover: true}")
+    n0.start()
+    wait_until(lambda: n0.try_sql("SELECT pg_is_in_recovery()") == [(True,)], BOUND, "the former leader is a standby")
+    n1.start()
+    blame = "has lost WAL of its own"
+    wait_until(lambda: n0.try_sql(COUNT) == [(3000,)] or blame in n0.proc.text(), BOUND, "the former leader gets the rows")
+    assert blame not in n0.proc.text()
 
 
 def test_status_shows_it_and_a_restart_does_not_forget_it(make):

@@ -58,14 +58,14 @@ static void found(struct step *s, const char *witness, uint64_t lsn)
 void lost_wal_recovery_ended(struct step *s)
 {
 	s->m->stray.crash_end = s->v->crash_end;
-	s->m->stray.crash_end_is_new = true;
+	s->m->stray.crash_end_is_new = s->m->stray.crash_recovered = true;
 	s->m->stray.awaited_ms = s->m->stray.kept_down_ms = 0;
 }
 
 void lost_wal_forget(struct ha_memory *m)
 {
 	m->stray.crash_end = (struct wal_position){ 0 };
-	m->stray.older_data = false;
+	m->stray.older_data = m->stray.crash_recovered = false;
 	m->stray.kept_down_ms = 0;
 }
 
@@ -89,7 +89,9 @@ static const struct member *standby_ahead(const struct step *s)
 
 /* A standby that still has this member as its upstream would stream from the beginning of its last
  * segment. That overwrites commits in its pg_wal with the records of the crash recovery, even just
- * before its promotion. Within ttl it leads, follows another member, or has no upstream. */
+ * before its promotion. Within ttl it has the leader key, follows another member, or has no
+ * upstream. The new leader keeps its upstream until it is promoted, which primary_outage_timeout
+ * limits. */
 bool lost_wal_delays_start(struct step *s)
 {
 	struct ha_stray_memory *m = &s->m->stray;
@@ -98,6 +100,14 @@ bool lost_wal_delays_start(struct step *s)
 		return false;
 	if (commits_exist_elsewhere(s))
 		found(s, ahead->name, ahead->xlog_location);
+	const struct member *leader = s->unlocked ? NULL : cluster_member_peek(s->c, s->leader);
+	if (leader != NULL && !member_reports_leading(leader)) {
+		m->kept_down_ms = 0;
+		plan_wake(s, s->v->now_ms + LOOK_MS);
+		return plan_done(s, RULE_X350,
+			"not starting PostgreSQL until %s is promoted: %s has WAL that this member has lost, and must not stream from it",
+			s->leader, ahead->name);
+	}
 	if (m->kept_down_ms == 0)
 		m->kept_down_ms = s->v->now_ms;
 	if (s->v->now_ms >= m->kept_down_ms + s->set->ttl_ms)

@@ -528,7 +528,7 @@ void task_start(struct server *srv, const struct task_order *o)
 	srv->task_since_ms = clock_boot_ms();
 	srv->task_result = TASK_RESULT_NONE;
 	pgctx_set_promote_committed(&srv->pg, false);
-	pgctx_set_own_wal(&srv->pg, srv->g->mem->stray.own_wal);
+	pgctx_set_own_wal(&srv->pg, srv->g->mem->stray.own_wal, srv->g->mem->stray.crash_recovered);
 	srv->tasks->args = *a;
 	utf8_copy(srv->stepped_down, sizeof(srv->stepped_down),
 		a->kind == TASK_DEMOTE ? o->cause : "");

@@ -98,6 +98,12 @@ static bool ahead_of_remote_standby(const struct seq_divergence_check *s)
 	       s->local.lsn + (s->local.was_shutdown ? RECORD_HEADER : 0) > s->leader_lsn;
 }
 
+/* Whether the last local records were written here, although the server may be a standby by now. */
+static bool wrote_own_wal(const struct seq_divergence_check *s)
+{
+	return s->local.control.files.own_wal || s->p->crash_recovered;
+}
+
 /* Numbers and switch points say that we are an ancestor of the leader. Do the records? One that was
  * shut down as a primary has a last record of its own there. */
 static void prepare_wal(struct seq_divergence_check *s)
@@ -108,8 +114,8 @@ static void prepare_wal(struct seq_divergence_check *s)
 		.history = buf_str(&s->leader_history),
 		.latest_timeline = (uint32_t)s->leader_timeline,
 		.in_recovery = s->local.in_recovery,
-		.wrote_end =
-			f->own_wal && s->local.lsn - f->control.checkpoint_lsn < CHECKPOINT_RECORD,
+		.wrote_end = wrote_own_wal(s) &&
+			     s->local.lsn - f->control.checkpoint_lsn < CHECKPOINT_RECORD,
 		.begin = branch_begin(buf_str(&s->leader_history), s->local.timeline),
 		.end = s->local.lsn + (s->local.was_shutdown ? RECORD_HEADER : 0),
 		.segment = s->local.control.files.control.wal_segment_size };
@@ -295,7 +301,7 @@ static void before_fork_step(struct co *co)
 	s->fresh = false;
 	prepare_wal(s);
 	s->wal.end = s->fork;
-	s->wal.wrote_end = s->local.control.files.own_wal;
+	s->wal.wrote_end = wrote_own_wal(s);
 	co_call(co, &s->wal.co, seq_same_wal_step);
 	CO_WAIT(co);
 	if (!co->ok)
@@ -347,7 +353,7 @@ static bool leader_lost_wal(const struct seq_divergence_check *s)
 {
 	const struct pg_files *f = &s->local.control.files;
 	return s->verdict == DIVERGENCE_TWIN && !s->other_branch && s->local.in_recovery &&
-	       !f->own_wal && !f->backup_label;
+	       !wrote_own_wal(s) && !f->backup_label;
 }
 
 /* Before an irreversible step a reset fails the check, so that it yields no evidence. */
