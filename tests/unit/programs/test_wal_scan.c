@@ -210,6 +210,34 @@ static void test_old_content_of_a_recycled_segment(void **state)
 	assert_int_equal(scan_from(2 * SEGMENT, 0).end, 2 * SEGMENT);
 }
 
+/* A promotion fills the rest of its new segment with copies of the page on which it forked. */
+static void test_a_copy_of_an_earlier_page(void **state)
+{
+	(void)state;
+	add_record(104, 0);
+	uint64_t copied = add_record(104, 0);
+	add_record(104, 0);
+	uint64_t end = add_record((uint32_t)(copied + PAGE - insert) - 24, 0);
+	assert_int_equal(end, copied + PAGE);
+	memcpy(wal + end, wal + copied, 104);
+	write_segments(1, 1, 1);
+	assert_int_equal(scan_from(FIRST, 0).end, end);
+	assert_int_equal(scan_from(end, FIRST).end, end);
+	assert_int_equal(scan_from(copied, FIRST).end, end);
+}
+
+/* The record that replaces the rest of one that a crash cut off points to an earlier page. */
+static void test_a_scan_from_an_overwritten_record(void **state)
+{
+	(void)state;
+	add_record(104, 0);
+	insert = FIRST + PAGE;
+	uint64_t end = add_record(104, 0);
+	put32(FIRST + PAGE, 0xd110 | 0x8 << 16);
+	write_segments(1, 1, 1);
+	assert_int_equal(scan_from(FIRST + PAGE, 0).end, end);
+}
+
 static void test_the_newest_timeline_is_followed(void **state)
 {
 	char history[64];
@@ -282,6 +310,8 @@ int main(void)
 		TEST(test_an_incomplete_or_damaged_record_is_the_end),
 		TEST(test_whole_pages_of_an_incomplete_record_count_as_written),
 		TEST(test_old_content_of_a_recycled_segment),
+		TEST(test_a_copy_of_an_earlier_page),
+		TEST(test_a_scan_from_an_overwritten_record),
 		TEST(test_the_newest_timeline_is_followed),
 		TEST(test_a_file_that_cannot_be_read_is_an_error),
 	};

@@ -209,6 +209,33 @@ static uint64_t round_up(uint64_t lsn, uint64_t unit)
 	return (lsn + unit - 1) / unit * unit;
 }
 
+static uint64_t end_of_record(const struct reader *r, const struct record_header *h)
+{
+	bool switches = h->rmgr == RMGR_XLOG && (h->info & 0xf0) == XLOG_SWITCH;
+	return round_up(r->lsn, switches ? r->segment_bytes : _Alignof(struct record_header));
+}
+
+/* Whether the record at `start` ends more than a page header before `lsn`. A record that cannot be
+ * read proves nothing, because its segment may have been removed. */
+static bool ends_before(const struct reader *like, uint64_t start, uint64_t lsn)
+{
+	struct err ignored = ERR_INIT;
+	struct record_header h = { 0 };
+	struct reader r = { .fs = like->fs,
+		.segment_bytes = like->segment_bytes,
+		.target = like->target,
+		.ancestors = like->ancestors,
+		.ancestor_count = like->ancestor_count,
+		.fd = -1,
+		.lsn = start,
+		.err = &ignored };
+	bool valid = start % _Alignof(struct record_header) == 0 && load_page(&r) &&
+		     read_record(&r, &h) == RECORD_VALID;
+	if (r.fd >= 0)
+		close(r.fd);
+	return valid && end_of_record(&r, &h) + sizeof(struct segment_header) < lsn;
+}
+
 /* Returns false at the end of the WAL. */
 static bool next_record(struct reader *r, struct files_wal_scan *scan)
 {
@@ -218,6 +245,7 @@ static bool next_record(struct reader *r, struct files_wal_scan *scan)
 	r->lsn = scan->end;
 	if (!load_page(r))
 		return false;
+	bool follows_cut_record = r->header.flags & OVERWRITES_RECORD;
 	do {
 		start = r->lsn;
 		outcome = read_record(r, &h);
@@ -226,8 +254,12 @@ static bool next_record(struct reader *r, struct files_wal_scan *scan)
 	 * They point to an old predecessor. */
 	if (outcome != RECORD_VALID || h.previous < scan->last_start || h.previous >= start)
 		return false;
-	bool switches = h.rmgr == RMGR_XLOG && (h.info & 0xf0) == XLOG_SWITCH;
-	scan->end = round_up(r->lsn, switches ? r->segment_bytes : _Alignof(struct record_header));
+	/* A promotion fills the rest of its new segment with copies of a recent page. So a scan
+	 * that does not know the last record yet must look at the one that h points to. */
+	if (h.previous != scan->last_start && !follows_cut_record &&
+		ends_before(r, h.previous, scan->end))
+		return false;
+	scan->end = end_of_record(r, &h);
 	scan->last_start = start;
 	return true;
 }
