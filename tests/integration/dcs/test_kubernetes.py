@@ -148,7 +148,7 @@ def test_a_lease_is_judged_by_the_clock_of_the_reader(scope):
     a, b = scope.tool("a"), scope.tool("b")
     b.send("watch")
     assert a.op("acquire")["outcome"] == "ok"
-    b.event(lambda d: d["leader"] == scope.pod("a"))
+    b.event(lambda d: d["current"] and d["leader"] == scope.pod("a"))
     # A clock that is wrong by a year, on either side, changes nothing.
     for year in ("2001", "2101"):
         scope.annotate("leader", renewTime=year + "-01-01T00:00:00.000000+00:00")
@@ -156,7 +156,7 @@ def test_a_lease_is_judged_by_the_clock_of_the_reader(scope):
         assert a.op("renew")["outcome"] == "ok"
     a.p.kill()
     since = time.monotonic()
-    b.event(lambda d: d["leader"] is None, 20)
+    b.event(lambda d: d["current"] and d["leader"] is None, 20)
     assert time.monotonic() - since > 2.5
     assert b.op("acquire")["outcome"] == "ok"
 
@@ -268,7 +268,7 @@ def test_history_that_the_server_has_dropped(scope):
     b.event(lambda d: d["current"])
     wait_until(lambda: len(gone) == 2, 20, "the stream was refused twice")
     assert a.op("acquire")["outcome"] == "ok"
-    b.event(lambda d: d["leader"] == scope.pod("a"))
+    b.event(lambda d: d["current"] and d["leader"] == scope.pod("a"))
     assert "too old resource version" in log_of(b)
 
 
@@ -283,7 +283,7 @@ def test_an_answer_that_was_lost(scope):
         return 504, "{}"
     gate = Gate(scope.store, say, after=True)
     scope.world(gate)
-    a = scope.tool("a", section=scope.section(gate.port, "http"), ttl=10000)
+    a = scope.tool("a", section=scope.section(gate.port, "http"), ttl=60000, retry=12000)
     assert a.op("init_race")["outcome"] == "ok"
     got = a.op("acquire")
     assert lost and got["outcome"] == "ok" and a.op("renew")["outcome"] == "ok"

@@ -14,7 +14,7 @@ from failures.paused_machine import pause_machine
 from features.one_address import VIP, AddressLog, Application, holders, install_authorities, printed_string, wait_holder
 from features.short_lease import granted_ttl, is_etcd_leader, short_lease_of, wait_short_lease
 from features.stall_history import KEY, QUIET
-from namespaces.machines import create_application, etcdctl, leader_key, machines_on_bridge, wait_cluster, wait_voters
+from namespaces.machines import create_application, etcdctl, insert, leader_key, machines_on_bridge, wait_cluster, wait_voters
 
 pytestmark = pytest.mark.root
 
@@ -108,6 +108,8 @@ def test_stalls_raise_the_length_and_cause_one_false_failover(machines):
         m.power_off()
     for m in machines:
         m.reboot()
+    # Until their leases expire, the old keys in the DCS still show the cluster as it was.
+    wait_until(lambda: insert(machines, -1), 90, "a commit after the power cut", every=0.5)
     wait_length(wait_cluster(machines, "Quorum Standby"), 8000)
 
 
