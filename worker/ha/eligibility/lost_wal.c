@@ -90,8 +90,8 @@ static const struct member *standby_ahead(const struct step *s)
 /* A standby that still has this member as its upstream would stream from the beginning of its last
  * segment. That overwrites commits in its pg_wal with the records of the crash recovery, even just
  * before its promotion. Within ttl it has the leader key, follows another member, or has no
- * upstream. The new leader keeps its upstream until it is promoted, which primary_outage_timeout
- * limits. */
+ * upstream. The new leader keeps its upstream until it is promoted. primary_outage_timeout limits
+ * that if another member could serve; otherwise a start could only destroy commits. */
 bool lost_wal_delays_start(struct step *s)
 {
 	struct ha_stray_memory *m = &s->m->stray;

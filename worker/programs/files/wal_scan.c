@@ -254,8 +254,9 @@ static bool next_record(struct reader *r, struct files_wal_scan *scan)
 	 * They point to an old predecessor. */
 	if (outcome != RECORD_VALID || h.previous < scan->last_start || h.previous >= start)
 		return false;
-	/* A promotion fills the rest of its new segment with copies of a recent page. So a scan
-	 * that does not know the last record yet must look at the one that h points to. */
+	/* A promotion fills the rest of its new segment with copies of a recent page. A record in
+	 * such a copy points to a predecessor that ends too early. A real record does so only after
+	 * one that a crash has cut off. */
 	if (h.previous != scan->last_start && !follows_cut_record &&
 		ends_before(r, h.previous, scan->end))
 		return false;
