@@ -107,7 +107,7 @@ static void keeper_act(struct sim *s, int node, const struct keeper_action *a)
 	case KEEPER_WAKE: node_turn_soon(s, node, 0); break;
 	case KEEPER_READ:
 		store_submit(s, node, store_op(s, node, DCS_READ),
-			(struct sim_request){ .use = REQ_FIRE }, w->keeper.regain_until_ms, false);
+			(struct sim_request){ .use = REQ_FIRE }, a->deadline_ms, false);
 		break;
 	case KEEPER_PROVE:
 		break; /* never asked: the proofs of a simulated pause are always fresh */

@@ -293,6 +293,85 @@ static void test_old_news_after_release(void **state)
 	assert_int_equal(keeper_lock(&f.k, 5130), LOCK_UNCERTAIN);
 }
 
+/* The release of revision 7 is refused at 5100. */
+static void refuse_release(struct fix *f)
+{
+	held(f);
+	step(f, 5000, (struct keeper_event){ .kind = KEEPER_RELEASE, .deadline_ms = 9000 });
+	ack(f, 5001);
+	answer(f, 5100, KEEPER_OP_RELEASE, HA_OUT_CONFLICT, 5001);
+	assert_null(find(f, KEEPER_DONE));
+	assert_non_null(find(f, KEEPER_READ));
+}
+
+/* A write of this worker that was still in flight has given the key revision 8. */
+static void test_release_follows_own_write(void **state)
+{
+	(void)state;
+	struct fix f;
+	refuse_release(&f);
+	seen(&f, 5110, 7, 20); /* This snapshot is outdated. */
+	assert_int_equal(f.plan.count, 0);
+	seen(&f, 5120, 8, 21);
+	assert_int_equal(find(&f, KEEPER_SEND)->op, KEEPER_OP_RELEASE);
+	assert_int_equal(find(&f, KEEPER_SEND)->version, 8);
+	assert_int_equal(keeper_lock(&f.k, 5120), LOCK_NONE);
+	seen(&f, 5130, 8, 22);
+	assert_int_equal(f.plan.count, 0);
+	assert_int_equal(keeper_next_ms(&f.k, 5130), 9000);
+	struct fix silent = f;
+	answer(&f, 5200, KEEPER_OP_RELEASE, HA_OUT_OK, 5120);
+	assert_int_equal(find(&f, KEEPER_DONE)->outcome, HA_OUT_OK);
+	/* Without a response, it is revision 8 that may still be deleted. */
+	step(&silent, 9000, (struct keeper_event){ .kind = KEEPER_TICK });
+	assert_int_equal(find(&silent, KEEPER_DONE)->outcome, HA_OUT_UNKNOWN);
+	assert_int_equal(silent.k.given_up_version, 8);
+}
+
+static void test_refused_release_leaves_other_keys(void **state)
+{
+	(void)state;
+	static const struct keeper_event snapshots[] = {
+		{ .kind = KEEPER_SNAPSHOT, .revision = 21, .no_leader = true },
+		{ .kind = KEEPER_SNAPSHOT, .revision = 21, .leader_version = 8 },
+		{ .kind = KEEPER_SNAPSHOT,
+			.revision = 21,
+			.leader_version = 8,
+			.leader_is_me = true,
+			.namesake = true },
+	};
+	for (unsigned i = 0; i < sizeof(snapshots) / sizeof(*snapshots); i++) {
+		struct fix f;
+		refuse_release(&f);
+		step(&f, 5120, snapshots[i]);
+		assert_null(find(&f, KEEPER_SEND));
+		assert_int_equal(find(&f, KEEPER_DONE)->outcome, HA_OUT_CONFLICT);
+	}
+}
+
+static void test_refused_release_waits_briefly(void **state)
+{
+	(void)state;
+	struct fix f;
+	refuse_release(&f);
+	assert_int_equal(keeper_next_ms(&f.k, 5100), 5100 + KEEPER_REREAD_MS);
+	step(&f, 5100 + KEEPER_REREAD_MS, (struct keeper_event){ .kind = KEEPER_TICK });
+	assert_int_equal(find(&f, KEEPER_DONE)->outcome, HA_OUT_CONFLICT);
+	assert_int_equal(keeper_next_ms(&f.k, 6200), INT64_MAX);
+}
+
+/* After a new request for the key, a later revision is no longer one to release. */
+static void test_acquire_ends_a_refused_release(void **state)
+{
+	(void)state;
+	struct fix f;
+	refuse_release(&f);
+	step(&f, 5110, (struct keeper_event){ .kind = KEEPER_ACQUIRE, .deadline_ms = 12000 });
+	seen(&f, 5120, 8, 21);
+	assert_null(find(&f, KEEPER_SEND));
+	assert_int_equal(keeper_next_ms(&f.k, 5120), 12000);
+}
+
 static void test_verdict_stale(void **state)
 {
 	(void)state;
@@ -757,6 +836,10 @@ int main(void)
 		cmocka_unit_test(test_unknown_and_lost),
 		cmocka_unit_test(test_release_order),
 		cmocka_unit_test(test_old_news_after_release),
+		cmocka_unit_test(test_release_follows_own_write),
+		cmocka_unit_test(test_refused_release_leaves_other_keys),
+		cmocka_unit_test(test_refused_release_waits_briefly),
+		cmocka_unit_test(test_acquire_ends_a_refused_release),
 		cmocka_unit_test(test_verdict_stale),
 		cmocka_unit_test(test_adopt_first),
 		cmocka_unit_test(test_failsafe_and_pause),

@@ -109,7 +109,7 @@ static void new_epoch(struct keeper *k)
 {
 	k->epoch++;
 	k->open = 0;
-	k->unanswered_since_ms = k->resend_at_ms = k->renew_at_ms = 0;
+	k->unanswered_since_ms = k->resend_at_ms = k->renew_at_ms = k->reread_until_ms = 0;
 }
 
 /* Handles the loss of the leader key. Another member may promote, so the end of the lease is
@@ -150,7 +150,7 @@ static void regain_or_lose(struct keeper *k, struct keeper_plan *plan, bool read
 	if (read)
 		/* The DCS may have been unreachable. Check that no other member was promoted
 		 * meanwhile (S10). */
-		add(plan, KEEPER_READ);
+		add(plan, KEEPER_READ)->deadline_ms = until_ms;
 	else
 		send_op(k, plan, KEEPER_OP_ACQUIRE, false, until_ms);
 }
@@ -220,8 +220,51 @@ static void give_up(struct keeper *k, enum ha_outcome outcome)
 	k->refused_version = outcome == HA_OUT_CONFLICT ? k->key_version : 0;
 }
 
+/* Stops relying on the leader key, even if its release failed. */
+static void end_release(struct keeper *k, struct keeper_plan *plan, enum ha_outcome outcome)
+{
+	give_up(k, outcome);
+	k->phase = KEEPER_IDLE;
+	k->lost = false;
+	done(k, plan, outcome);
+	k->key_version = 0;
+	new_epoch(k);
+}
+
+/* The DCS refuses a release if a write of this worker has overtaken it: the move to a lease with a
+ * new ttl, or KEEPER_OP_REWRITE. An exiting agent would leave the key until it expires, so the DCS
+ * is read to find the new revision (X24). */
+static void on_release_answer(
+	struct keeper *k, enum ha_outcome outcome, struct keeper_plan *plan, int64_t now_ms)
+{
+	if (outcome != HA_OUT_CONFLICT || !k->releases_held_key) {
+		end_release(k, plan, outcome);
+		return;
+	}
+	k->reread_until_ms = min64(now_ms + KEEPER_REREAD_MS, k->pending_deadline_ms);
+	add(plan, KEEPER_READ)->deadline_ms = k->reread_until_ms;
+}
+
+/* Repeats a refused release if the key is on this worker's lease at a later revision. That is safe,
+ * because the supervisor has no lease, and this worker has not requested the key since. */
+static void on_snapshot_after_refusal(
+	struct keeper *k, const struct keeper_event *ev, struct keeper_plan *plan)
+{
+	if (ev->leader_is_me && ev->leader_version == k->key_version)
+		return; /* The snapshot may be older than the refusal. */
+	if (!ev->leader_is_me || !ev->session_is_mine || ev->leader_version < k->key_version) {
+		end_release(k, plan, HA_OUT_CONFLICT);
+		return;
+	}
+	k->reread_until_ms = 0;
+	k->key_version = ev->leader_version;
+	send_op(k, plan, KEEPER_OP_RELEASE, false, k->pending_deadline_ms);
+}
+
 static void tick(struct keeper *k, struct keeper_plan *plan, int64_t now_ms)
 {
+	if (k->reread_until_ms && now_ms >= k->reread_until_ms)
+		end_release(k, plan, HA_OUT_CONFLICT);
 	if (k->pending && now_ms >= k->pending_deadline_ms) {
 		if (k->phase == KEEPER_RELEASING)
 			give_up(k, HA_OUT_UNKNOWN);
@@ -306,6 +349,8 @@ static void on_snapshot(
 	if (ev->session_is_mine)
 		k->timeline = ev->timeline;
 	bool promoted_since = ev->timeline > k->timeline && k->timeline != 0;
+	if (k->reread_until_ms)
+		on_snapshot_after_refusal(k, ev, plan);
 	switch (k->phase) {
 	case KEEPER_START:
 	case KEEPER_IDLE:
@@ -402,6 +447,7 @@ static void on_command(
 		 * move before each retry would renew it, so it might never expire (X48). */
 		if (k->phase == KEEPER_ADOPTING && k->key_version == 0)
 			k->key_version = k->adopt_version;
+		k->releases_held_key = k->phase == KEEPER_HOLDING;
 		k->phase = KEEPER_ZEROING;
 		k->lease_until_ms = k->failsafe_until_ms = 0;
 		report(k, plan, now_ms, 0, now_ms);
@@ -491,13 +537,7 @@ static void on_command_answer(
 	struct keeper *k, const struct keeper_event *ev, struct keeper_plan *plan, int64_t now_ms)
 {
 	if (ev->op == KEEPER_OP_RELEASE) {
-		/* Stop relying on the leader key, even if the release failed or got no response. */
-		give_up(k, ev->outcome);
-		k->phase = KEEPER_IDLE;
-		k->lost = false;
-		done(k, plan, ev->outcome);
-		k->key_version = 0;
-		new_epoch(k);
+		on_release_answer(k, ev->outcome, plan, now_ms);
 		return;
 	}
 	switch (ev->outcome) {

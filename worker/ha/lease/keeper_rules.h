@@ -97,6 +97,7 @@ struct keeper_action {
 #define KEEPER_OPEN_REGULAR	2    /* places among them that slow retries must leave free */
 #define KEEPER_OPEN_SLOW	4    /* regular renewals that may overlap beyond retry_timeout */
 #define KEEPER_REGAIN_MS	500  /* longest wait to recreate a deleted leader key */
+#define KEEPER_REREAD_MS	1000 /* longest wait for a DCS snapshot after a refused release */
 #define KEEPER_REPEAT_MS	200  /* interval between retries of a renewal without a response */
 #define KEEPER_REPEAT_BUDGET_MS 1000 /* longest timeout of a repeated renewal */
 #define KEEPER_ACK_WAIT_MS	500  /* delay before a lease report is resent to the supervisor */
@@ -136,6 +137,10 @@ struct keeper {
 	int64_t given_up_version; /* key revision that a delayed release may yet delete; 0 = none */
 	int64_t refused_version;  /* key revision that the DCS refused to delete; 0 = none */
 	int64_t released_version; /* key revision that this worker has deleted; 0 = none */
+	/* Whether this worker held the key when the release began. A write of its own may then be
+	 * in flight, and give the key a new revision before the release arrives. */
+	bool releases_held_key;
+	int64_t reread_until_ms; /* deadline for the snapshot after a refused release; 0 = none */
 	/* the last lease that the DCS confirmed */
 	int64_t lease_sent_ms, lease_until_ms, lease_ttl_ms;
 	/* the last successful round of failsafe requests */

@@ -143,6 +143,8 @@ int64_t keeper_next_ms(const struct keeper *k, int64_t now_ms)
 		next = min64(next, k->pending_deadline_ms);
 	if (k->phase == KEEPER_REGAINING)
 		next = min64(next, k->regain_until_ms);
+	if (k->reread_until_ms)
+		next = min64(next, k->reread_until_ms);
 	if (k->resume_at_ms)
 		next = min64(next, k->resume_at_ms);
 	if (keeper_report_open(k))
