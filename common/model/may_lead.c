@@ -3,7 +3,7 @@
 #include "common/core/str.h"
 #include "common/model/ha_view.h"
 
-static unsigned sync_obstacle(const struct cluster *c, const struct settings *set, const char *name)
+unsigned lead_sync_obstacle(const struct cluster *c, const struct settings *set, const char *name)
 {
 	enum sync_mode mode = settings_sync_mode(set);
 	if (mode == SYNC_OFF || c->sync_leader[0] == '\0' || cluster_sync_matches(c, name))
@@ -28,13 +28,13 @@ static bool sync_vouches_for(const struct cluster *c, const struct settings *set
 {
 	return c->sync_leader[0] != '\0' && c->sync_voter_count > 0 &&
 	       c->last_lsn_standby[0] == '\0' && !str_eq_nocase(c->sync_leader, name) &&
-	       sync_obstacle(c, set, name) == 0;
+	       lead_sync_obstacle(c, set, name) == 0;
 }
 
 unsigned lead_obstacles(
 	const struct cluster *c, const struct settings *set, const struct candidate *m)
 {
-	unsigned found = sync_obstacle(c, set, m->name);
+	unsigned found = lead_sync_obstacle(c, set, m->name);
 	if (m->silent)
 		found |= LEAD_SILENT;
 	if (m->nofailover)

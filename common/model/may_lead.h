@@ -45,6 +45,9 @@ enum lead_obstacle {
 /* Returns a set of enum lead_obstacle; 0 = the member may lead. */
 unsigned lead_obstacles(
 	const struct cluster *c, const struct settings *set, const struct candidate *m);
+/* Returns LEAD_NOT_SYNCHRONOUS or LEAD_NO_VOTERS if /sync keeps this member from leading, else 0.
+ */
+unsigned lead_sync_obstacle(const struct cluster *c, const struct settings *set, const char *name);
 /* Whether a switchover to this member is refused, because it has checksum failures, and the leader
  * or a member that could be elected has none (X310). */
 bool lead_yields_to_sound_member(const struct cluster *c, const char *name);

@@ -62,6 +62,23 @@ static void cannot_start(struct fx *f)
 	f->members[1].start_fails = true;
 }
 
+static void starts_as_sync_leader(struct fx *f)
+{
+	starts(f);
+	f->set.sync_mode = SYNC_PRIORITY;
+	FX_SET(f->c.sync_leader, "b");
+	FX_SET(f->c.sync_voters[0], "a");
+	f->c.sync_voter_count = 1;
+}
+
+/* "a" has won once already, and has failed in its promotion. */
+static void starts_outside_of_sync(struct fx *f)
+{
+	starts(f);
+	f->set.sync_mode = SYNC_PRIORITY;
+	FX_SET(f->c.sync_leader, "a");
+}
+
 static void is_level(struct fx *f)
 {
 	f->members[1].returning = RETURNING_FROM_STOP;
@@ -102,6 +119,8 @@ static void test_waits(void **state)
 		{ crash, stopped_later, "X290", LONG_MS,
 			"failover: b was stopped, and its last WAL" },
 		{ crash, starts, "X291", 300000, "there was no leader" },
+		{ crash, starts_as_sync_leader, "X291", 300000, "there was no leader" },
+		{ crash, starts_outside_of_sync, NULL, 0, "there was no leader" },
 		{ clean, is_level, "X291", 3000, "switchover from b" },
 		{ clean, stopped_here, NULL, 0, "switchover from b" },
 		{ clean, led_itself, NULL, 0, "a leads again" },

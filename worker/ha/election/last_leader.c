@@ -151,6 +151,9 @@ static bool last_leader_recovers(const struct step *s)
 	if (key == NULL || key->returning == RETURNING_NO || key->start_fails || key->stopped ||
 		member_is_never_elected(key))
 		return false;
+	/* A successor may have taken over /sync, and failed before it wrote /status. */
+	if (lead_sync_obstacle(s->c, s->set, key->name) != 0)
+		return false;
 	if (p != NULL && ((race_peer_obstacles(s, p) & LEAD_UNABLE) || race_peer_barred(s, p)))
 		return false;
 	return !s->sync_active || !was_there(s);
