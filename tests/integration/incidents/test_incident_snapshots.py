@@ -227,6 +227,8 @@ def test_a_clone_boots_beside_its_original(work):
         assert_agent_exits()
         original.reboot()
         wait_cluster([leader, original])
+        # The original may have been powered off before its new etcd had published its name and client URL.
+        wait_until(lambda: all("name" in member for member in etcdctl(leader, "member", "list")["members"]), BOUND, "both etcd members have started")
         before = leader.registry()["nodes"], etcdctl(leader, "member", "list")["members"], clone.read(CONFIG)
         assert_agent_exits()
         for command in (["move", "--no-start"], ["move", "--no-start", "node2=" + clone.address], ["leave", "--force"]):
