@@ -61,6 +61,8 @@ def test_a_running_node_keeps_its_names_and_reports_the_edit(work):
         second.write(CONFIG, second.read(CONFIG).replace(*EDITS["namespace"]))
         first.ok("pgregentctl", "reload", "--force", "main", "node2")
         wait_until(lambda: "namespace cannot be changed" in first.run("pgregentctl", "status").stdout, 30, reboot, every=0.5)
+        # Until the new etcd of node2 responds, the line names that instead.
+        wait_until(lambda: "not back in the embedded etcd" not in reboot(), BOUND, reboot, every=0.5)
         assert "node2 would not come back" in reboot()
         before = second.logged().count("first view of the cluster: leader=node1")
         second.ok("sh", "-c", "kill -KILL $(pgrep -ox pgregent-worker)")
