@@ -192,8 +192,9 @@ enum ha_unfit_cause { UNFIT_NONE = 0, UNFIT_VOLUME, UNFIT_SESSIONS, UNFIT_ADDRES
 struct ha_unfit_memory {
 	enum ha_unfit_cause cause;
 	int64_t since_ms;
-	int64_t polled_ms; /* when a successor was last looked for; 0 = not yet */
-	bool warned;	   /* the warning that no member can take over was logged */
+	int64_t successor_ms; /* since when a successor has passed its checks; 0 = none has */
+	int64_t polled_ms;    /* when a successor was last looked for; 0 = not yet */
+	bool warned;	      /* the warning that no member can take over was logged */
 };
 
 struct ha_promote_memory {

@@ -60,6 +60,7 @@ failsafe: the next worker asks nobody beside the map (X74) | worker/ha/failsafe/
 failsafe: nobody empties the map (X71) | worker/ha/failsafe/failsafe.c | plan_add(s, HA_EMPTY_FAILSAFE)->cas.version = s->c->failsafe_version; | (void)s;
 service: a leader that fails its checks stays (X196) | worker/ha/outage/unfit_leader.c | return unfit_may_step_down(s) && s->m->unfit.cause != UNFIT_NONE | return false && s->m->unfit.cause != UNFIT_NONE
 service: a standby need not pass its checks (X196) | worker/ha/outage/unfit_leader.c | m->service == SERVICE_PASSED && | true &&
+service: a standby that passes first replaces the leader (X196) | worker/ha/outage/unfit_leader.c | successor_ms != 0 ? successor_ms + recheck_ms : 0 | 0 * (successor_ms + recheck_ms)
 vip: the leader does not wait for the lease (S30) | worker/ha/lease/vip_lease.c | f->c->vip.released || is_due(t, lease_end_ms(t)); | f->c->vip.released || is_due(t, lease_end_ms(t) - 5000);
 vip: the key is released before the address is removed (S30) | worker/ha/lease/vip_lease.c | } else if (l->gone_ms != 0) {@@NL@@		remove_address(t); | } else if (l->gone_ms != 0 && !is_mine) {@@NL@@		remove_address(t);
 vip: a replica does not keep its promise (S30) | worker/ha/lease/vip_lease.c | if (l->promise.until_ms == 0 || | if (true ||

@@ -7,15 +7,18 @@
  * 3. When the failure has lasted for half of primary_outage_timeout, and a standby that passed
  *    could win the leader race, the leader stops cleanly and releases its key (X196).
  *
- * A single success of the failing check cancels these steps.
+ * A single success of the failing check cancels these steps. A standby that passes late delays
+ * step 3, so that the leader can repeat that check.
  *
  * A leader that cannot serve the virtual IP steps down in the same way, for a standby that offers
  * the address in its member key (X275). */
+#include "common/core/minmax.h"
 #include "worker/ha/eligibility/eligibility.h"
 #include "worker/ha/outage/outage.h"
 #include "worker/ha/outage/unfit_leader.h"
 
 #define POLL_AGAIN_MS 2000
+#define RECHECK_MS    4000 /* twice the interval at which a failed check is repeated */
 
 bool unfit_counts_standby(const struct tags *tags)
 {
@@ -95,6 +98,30 @@ static enum ha_unfit_cause cause_now(const struct step *s)
 					: UNFIT_NONE;
 }
 
+static bool is_fit_successor(const struct step *s, const struct member *m)
+{
+	if (m != NULL && s->m->unfit.cause == UNFIT_VIP)
+		return is_vip_successor(s, m);
+	return m != NULL && m->service == SERVICE_PASSED && may_take_over(s, m, false) &&
+	       (s->m->unfit.cause != UNFIT_ADDRESS || s->v->service.reaches_a_member);
+}
+
+/* A standby whose lag varies can cease to be a successor for a moment. That does not restart the
+ * time, as long as it passes its checks. */
+static void remember_successor(struct step *s)
+{
+	struct ha_unfit_memory *u = &s->m->unfit;
+	bool successor = false, passed = false;
+	for (unsigned i = 0; u->cause != UNFIT_NONE && i < s->c->member_count; i++) {
+		successor |= is_fit_successor(s, &s->c->members[i]);
+		passed |= s->c->members[i].service == SERVICE_PASSED;
+	}
+	if (successor && u->successor_ms == 0)
+		u->successor_ms = s->v->now_ms;
+	else if (!successor && !passed)
+		u->successor_ms = 0;
+}
+
 void unfit_remember(struct step *s)
 {
 	struct ha_unfit_memory *u = &s->m->unfit;
@@ -103,6 +130,16 @@ void unfit_remember(struct step *s)
 		(cause == UNFIT_VIP) != (u->cause == UNFIT_VIP))
 		*u = (struct ha_unfit_memory){ .since_ms = s->v->now_ms };
 	u->cause = cause;
+	remember_successor(s);
+}
+
+/* When a fault that all nodes share is corrected, a standby may notice that first. So the leader
+ * also waits until its own checks have run again. */
+static int64_t step_down_at_ms(const struct step *s)
+{
+	int64_t recheck_ms = min64(RECHECK_MS, s->set->primary_outage_timeout_ms / 2);
+	int64_t successor_ms = s->m->unfit.successor_ms;
+	return max64(unfit_step_down_ms(s), successor_ms != 0 ? successor_ms + recheck_ms : 0);
 }
 
 static bool may_step_down(const struct step *s)
@@ -110,14 +147,6 @@ static bool may_step_down(const struct step *s)
 	return unfit_may_step_down(s) && s->m->unfit.cause != UNFIT_NONE &&
 	       s->v->lock == LOCK_HELD && s->v->store == STORE_OK && s->v->task == TASK_NONE &&
 	       !s->starting && !failover_request_is_open(s);
-}
-
-static bool is_fit_successor(const struct step *s, const struct member *m)
-{
-	if (m != NULL && s->m->unfit.cause == UNFIT_VIP)
-		return is_vip_successor(s, m);
-	return m != NULL && m->service == SERVICE_PASSED && may_take_over(s, m, false) &&
-	       (s->m->unfit.cause != UNFIT_ADDRESS || s->v->service.reaches_a_member);
 }
 
 static const char *cause_text(const struct step *s)
@@ -145,7 +174,8 @@ bool rule_unfit_leader(struct step *s)
 	bool successor = false;
 	if (!may_step_down(s))
 		return false;
-	int64_t at_ms = u->polled_ms != 0 ? u->polled_ms + POLL_AGAIN_MS : unfit_step_down_ms(s);
+	int64_t at_ms =
+		max64(step_down_at_ms(s), u->polled_ms != 0 ? u->polled_ms + POLL_AGAIN_MS : 0);
 	/* Poll at most once per HA cycle: peer_count > 0 means that a rule has already polled. */
 	if (s->v->now_ms < at_ms || s->peer_count > 0) {
 		plan_wake(s, at_ms > s->v->now_ms ? at_ms : s->v->now_ms + 1);
@@ -167,7 +197,7 @@ bool unfit_polled(struct step *s, bool possible)
 {
 	bool successor = false;
 	s->m->unfit.polled_ms = s->m->unfit.polled_ms != 0 ? s->v->now_ms : 0;
-	if (!may_step_down(s) || s->v->now_ms < unfit_step_down_ms(s) || poll_outdated(s))
+	if (!may_step_down(s) || s->v->now_ms < step_down_at_ms(s) || poll_outdated(s))
 		return cycle_again(s);
 	for (unsigned i = 0; i < s->peer_count; i++) {
 		const struct ha_peer *p = &s->v->peers[i];
