@@ -16,9 +16,11 @@
 #include "worker/ha/eligibility/eligibility.h"
 #include "worker/ha/outage/outage.h"
 #include "worker/ha/outage/unfit_leader.h"
+#include "worker/ha/sync/sync.h"
 
-#define POLL_AGAIN_MS 2000
-#define RECHECK_MS    4000 /* twice the interval at which a failed check is repeated */
+#define POLL_AGAIN_MS  2000
+#define HOLD_MARGIN_MS 500  /* time to begin the poll before /sync may change */
+#define RECHECK_MS     4000 /* twice the interval at which a failed check is repeated */
 
 bool unfit_counts_standby(const struct tags *tags)
 {
@@ -134,12 +136,17 @@ void unfit_remember(struct step *s)
 }
 
 /* When a fault that all nodes share is corrected, a standby may notice that first. So the leader
- * also waits until its own checks have run again. */
+ * also waits until its own checks have run again. That wait must end while an unreachable leader
+ * still keeps its standbys in /sync, because none of them could take over afterwards (X197). */
 static int64_t step_down_at_ms(const struct step *s)
 {
 	int64_t recheck_ms = min64(RECHECK_MS, s->set->primary_outage_timeout_ms / 2);
 	int64_t successor_ms = s->m->unfit.successor_ms;
-	return max64(unfit_step_down_ms(s), successor_ms != 0 ? successor_ms + recheck_ms : 0);
+	int64_t rechecked_ms = successor_ms != 0 ? successor_ms + recheck_ms : 0;
+	int64_t hold_ms = s->sync_active ? unfit_sync_hold_ms(s) : 0;
+	if (successor_ms < hold_ms)
+		rechecked_ms = min64(rechecked_ms, hold_ms - HOLD_MARGIN_MS);
+	return max64(unfit_step_down_ms(s), rechecked_ms);
 }
 
 static bool may_step_down(const struct step *s)

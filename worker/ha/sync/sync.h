@@ -41,4 +41,5 @@ void sync_keep_standby(struct step *s);	   /* Call while this member does not le
 bool sync_delays_checkpoint(struct step *s);
 
 /* unreachable_leader.c */
+int64_t unfit_sync_hold_ms(const struct step *s);
 bool unfit_holds_sync(struct step *s, bool has_voters, bool has_standbys);

@@ -8,7 +8,7 @@
  * have just disconnected, this leader's own address may be unreachable. So /sync is kept until the
  * leader has tested a connection to that address. If the test fails, /sync is kept until the leader
  * has had time to step down. */
-static int64_t hold_until_ms(const struct step *s)
+int64_t unfit_sync_hold_ms(const struct step *s)
 {
 	const struct service_facts *f = &s->v->service;
 	int64_t alone_ms = s->m->sync.alone_since_ms;
@@ -30,7 +30,7 @@ bool unfit_holds_sync(struct step *s, bool has_voters, bool has_standbys)
 		s->m->sync.alone_since_ms = 0;
 	else if (s->m->sync.alone_since_ms == 0)
 		s->m->sync.alone_since_ms = s->v->now_ms;
-	int64_t until_ms = hold_until_ms(s);
+	int64_t until_ms = unfit_sync_hold_ms(s);
 	if (!has_voters || !unfit_may_step_down(s) || s->v->now_ms >= until_ms)
 		return false;
 	if (s->m->unfit.cause == UNFIT_ADDRESS || s->v->service.own_address_fails)
