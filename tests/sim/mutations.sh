@@ -84,6 +84,7 @@ by hand: a new worker forgets the single-user mode (X255) | worker/ha/eligibilit
 by hand: an unrecorded timeline wins (X255) | worker/ha/eligibility/peers.c | 	return stray_timeline_is_possible(s); | 	return false;
 by hand: a replica is not restarted for an update (X241) | worker/ha/requests/requests.c | int32_t version = s->v->blocking_update; | int32_t version = 0;
 by hand: the last server restarts into a bad setting (X242) | worker/ha/requests/restart_guard.c | if (!s->v->change_pending | if (true || !s->v->change_pending
+sync: a disconnected standby loses its vote at once (X25) | worker/ha/sync/sync.c | (qset_empty(&unlisted) || cluster | ((qset_empty(&unlisted) && false) || cluster
 leave: a leaving standby stays synchronous (X230) | worker/ha/sync/sync_state.c | !must_leave_sync(s, m) | true
 leave: a leaving member races like any other (X231) | worker/ha/election/race.c | s->m->race.leaving_ms + s->set->ttl_ms | s->m->race.leaving_ms | worker/ha/eligibility/peers.c | if (cluster_is_leaving(s->c, p->name)) | if (false)
 leave: a leaving leader stays (X232) | worker/ha/leader/leader.c | switchover_if_leaving(s); | (void)s;

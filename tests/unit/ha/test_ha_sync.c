@@ -484,6 +484,52 @@ static void test_leaving_standby(void **state)
 	free(f);
 }
 
+/* Returns a leader whose standby c has disconnected, while b lacks commits that c may have. */
+static struct fx *leader_that_lost_the_faster_standby(void)
+{
+	struct fx *f = leader(SYNC_QUORUM);
+	sender(f, "b", f->sql.flush_lsn);
+	sender(f, "c", f->sql.flush_lsn);
+	assert_true(settle(f, 20));
+	f->sql.flush_lsn += 100;
+	f->sql.walsender_count = 1;
+	assert_true(settle(f, 20));
+	return f;
+}
+
+/* X25: commits no longer wait for c, but b could not win a leader race without c's vote. */
+static void test_disconnected_standby_keeps_its_vote(void **state)
+{
+	(void)state;
+	struct fx *f = leader_that_lost_the_faster_standby();
+	expect(f, "ANY 1 (b)", "a", 1, "b,c");
+	f->senders[0].flush_lsn = f->sql.flush_lsn;
+	assert_true(settle(f, 20));
+	expect(f, "ANY 1 (b)", "a", 0, "b");
+	free(f);
+}
+
+static void test_kept_vote_does_not_delay_a_new_standby(void **state)
+{
+	(void)state;
+	struct fx *f = leader_that_lost_the_faster_standby();
+	fx_member(f, 3, "d", "replica");
+	sender(f, "d", f->sql.flush_lsn);
+	assert_true(settle(f, 20));
+	expect(f, "ANY 1 (b,d)", "a", 1, "b,d");
+	free(f);
+}
+
+static void test_kept_vote_does_not_block_commits(void **state)
+{
+	(void)state;
+	struct fx *f = leader_that_lost_the_faster_standby();
+	f->sql.walsender_count = 0;
+	assert_true(settle(f, 20));
+	expect(f, "", "a", 0, "");
+	free(f);
+}
+
 /* X230: the last standby leaves /sync only when the member that is being cloned has entered it. */
 static void test_leaving_standby_awaits_a_clone(void **state)
 {
@@ -700,6 +746,9 @@ int main(void)
 		cmocka_unit_test(test_off),
 		cmocka_unit_test(test_leaving_standby_awaits_a_clone),
 		cmocka_unit_test(test_leaving_standby),
+		cmocka_unit_test(test_disconnected_standby_keeps_its_vote),
+		cmocka_unit_test(test_kept_vote_does_not_delay_a_new_standby),
+		cmocka_unit_test(test_kept_vote_does_not_block_commits),
 		cmocka_unit_test(test_candidates),
 		cmocka_unit_test(test_quorum_machine),
 		cmocka_unit_test(test_priority_to_quorum),

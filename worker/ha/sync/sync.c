@@ -269,18 +269,20 @@ static struct quorum_state quorum_of(const struct step *s, const struct sync_sta
 		.wanted = s->set->sync_node_count > 1 ? s->set->sync_node_count : 1 };
 }
 
-/* Whether the step would remove a leaving standby from /sync before another is known to have caught
- * up. No standby could then win a leader race, while with the leaving one's vote they can (X230).
- */
-static bool leaving_vote_is_needed(
+/* Whether the step would remove a standby from /sync before another is known to have caught up. No
+ * standby could then win a leader race, while with the removed one's vote they can (X25). The step
+ * does not wait if that would keep a new standby out, unless the voter is leaving (X230). */
+static bool removes_needed_vote(
 	const struct step *s, const struct sync_state *st, const struct quorum_step *step)
 {
 	if (step->kind != QUORUM_STEP_QUORUM || qset_empty(&step->set) ||
 		step->num < qset_count(&step->set))
 		return false;
+	struct qset removed = qset_minus(st->voters, step->set),
+		    unlisted = qset_minus(st->active, st->listed);
 	for (int i = 0; i < (int)st->name_count; i++) {
-		if (qset_has(&st->voters, i) && !qset_has(&step->set, i) &&
-			cluster_is_leaving(s->c, st->names[i]))
+		if (qset_has(&removed, i) &&
+			(qset_empty(&unlisted) || cluster_is_leaving(s->c, st->names[i])))
 			return true;
 	}
 	return false;
@@ -309,12 +311,15 @@ static enum pass quorum_pass(struct step *s, const struct sync_state *st)
 		return PASS_DONE;
 	}
 	const struct quorum_step *step = &steps.step[0];
-	if (st->leader == st->me && leaving_vote_is_needed(s, st, step)) {
+	char text[200];
+	print_set(st, &step->set, text, sizeof(text));
+	if (st->leader == st->me && removes_needed_vote(s, st, step)) {
+		plan_note(s, HA_LOG_INFO,
+			"waiting for (%s) to catch up before other standbys leave /sync rule=X25",
+			text);
 		plan_wake(s, s->v->now_ms + SSN_LOOK_MS);
 		return PASS_DONE;
 	}
-	char text[200];
-	print_set(st, &step->set, text, sizeof(text));
 	switch (step->kind) {
 	case QUORUM_STEP_QUORUM:
 		plan_note(s, HA_LOG_INFO, "Setting leader to %s, quorum to %d of (%s)",
