@@ -210,6 +210,25 @@ def test_a_promotion_by_hand_after_the_leader_is_lost_keeps_acknowledged_commits
     assert current.sql("SELECT v FROM probe") == [(1,)]
 
 
+def test_a_disconnected_standby_keeps_its_vote_while_the_other_lags(make):
+    """The only standby with a commit reboots, and the leader is lost meanwhile. That standby must take over when it is back (X25)."""
+    c = make(synchronous_mode="quorum", primary_outage_timeout=600)
+    n0, current, _ = c.members
+    wait_promise(c, ["n1", "n2"], 1)
+    wait_names(n0, "ANY 1 (n1,n2)")
+    ((sender,),) = n0.sql("SELECT pid FROM pg_stat_replication WHERE application_name = 'n2'")
+    freeze(sender)
+    n0.sql("INSERT INTO probe VALUES (1, 'n0')")
+    current.kill_all()
+    current.proc.wait(5)
+    wait_names(n0, "ANY 1 (n2)")
+    wait_until(lambda: "waiting for (n2) to catch up" in n0.proc.text() or promise(c)[1] == ["n2"], 20, "n0 has kept or removed the vote of n1")
+    n0.kill_all()
+    current.start()
+    assert c.wait_leader(60, but=n0) is current
+    assert current.sql("SELECT v FROM probe") == [(1,)]
+
+
 def test_a_standby_that_refuses_its_files_gives_way(make):
     """A mistake in a file of PostgreSQL, made since its start: whom commits have to wait for never comes into force there."""
     c = make(synchronous_mode="quorum", member=lambda c, name: Member(c, name, {"failover_priority": 2 if name == "n1" else 1}))
