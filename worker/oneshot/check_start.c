@@ -229,7 +229,7 @@ static void check_unit(struct check *c)
 	/* With --root, systemctl reads the files itself. A user cannot ask systemd without D-Bus.
 	 */
 	const char *argv[] = { "systemctl", "--root=/", "is-enabled", "--", unit, NULL };
-	enum err_code rc = program_run(argv, "", &output, &err);
+	enum err_code rc = program_run(argv, "", PROGRAM_OPTIONAL_MS, &output, &err);
 	while (output.len > 0 && output.data[output.len - 1] == '\n')
 		output.data[--output.len] = '\0';
 	const char *last = strrchr(buf_str(&output), '\n');
@@ -305,7 +305,7 @@ static void check_settings(struct check *c)
 		return;
 	snprintf(config, sizeof(config), "--config-file=%s", setting(c, "config_file"));
 	const char *argv[] = { program, "-C", "shared_buffers", "-D", ".", config, NULL };
-	enum err_code rc = program_run(argv, "", &output, &err);
+	enum err_code rc = program_run(argv, "", PROGRAM_OPTIONAL_MS, &output, &err);
 	/* A warning can precede the value. */
 	const char *last = output.len > 0 ? memrchr(output.data, '\n', output.len - 1) : NULL;
 	double bytes = strtod(last != NULL ? last + 1 : buf_str(&output), NULL) *

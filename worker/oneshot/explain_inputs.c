@@ -154,9 +154,9 @@ static void read_version(struct explanation *x)
 	bool known =
 		read_data_file(x, "PG_VERSION", &text) &&
 		str_copy_n(major, sizeof(major), buf_str(&text), strcspn(buf_str(&text), "\n"));
-	if (known ||
-		program_version(json_path_text(x->local.tree, "postgresql.bin_dir"),
-			name != NULL ? name : "postgres", major, sizeof(major), &err) == ERR_OK)
+	if (known || program_version(json_path_text(x->local.tree, "postgresql.bin_dir"),
+			     name != NULL ? name : "postgres", PROGRAM_OPTIONAL_MS, major,
+			     sizeof(major), &err) == ERR_OK)
 		x->major = program_version_number(major) / 10000;
 	if (x->major != 0)
 		buf_addf(&x->remarks, "PostgreSQL version: %d\n", x->major);

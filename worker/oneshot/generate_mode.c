@@ -91,7 +91,7 @@ static enum err_code sample(json_t *config, struct err *err)
 	char major[32];
 	const char *name = json_path_str(config, "postgresql.bin_name.postgres");
 	enum err_code rc = program_version(json_path_str(config, "postgresql.bin_dir"),
-		name != NULL ? name : "postgres", major, sizeof(major), err);
+		name != NULL ? name : "postgres", PROGRAM_REQUIRED_MS, major, sizeof(major), err);
 	if (rc != ERR_OK)
 		return err_wrap(err, "Failed to get postgres version");
 	return generate_sample(config, program_version_number(major))

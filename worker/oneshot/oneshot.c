@@ -53,8 +53,8 @@ static enum err_code version_refused(const json_t *tree, struct err *err)
 	char major[16];
 	const char *dir = json_path_text(tree, "postgresql.bin_dir");
 	const char *name = json_path_text(tree, "postgresql.bin_name.postgres");
-	if (program_version(dir, name != NULL ? name : "postgres", major, sizeof(major), &why) !=
-		ERR_OK)
+	if (program_version(dir, name != NULL ? name : "postgres", PROGRAM_OPTIONAL_MS, major,
+		    sizeof(major), &why) != ERR_OK)
 		return ERR_OK;
 	int32_t version = program_version_number(major);
 	if (version == 0 || version >= VERSION_MIN)

@@ -105,7 +105,7 @@ static void run_postmaster(const struct rules_trial *t, const char *dir, const c
 		"--log_line_prefix=%e ", last_option, NULL };
 	if (file_write(other, one_rule, strlen(one_rule), (struct file_options){ .no_sync = true },
 		    err) == ERR_OK &&
-		program_run(argv, "", out, err) == ERR_OK)
+		program_run(argv, "", PROGRAM_OPTIONAL_MS, out, err) == ERR_OK)
 		err_set(err, ERR_STATE, 0, "%s did not fail without data", t->program);
 }
 

@@ -125,7 +125,7 @@ static enum err_code self_sign(struct place cert, struct place key, struct err *
 	const char *const argv[] = { program, "req", "-x509", "-newkey", "ec", "-pkeyopt",
 		"ec_paramgen_curve:prime256v1", "-nodes", "-days", "3650", "-subj", "/CN=pgregent",
 		"-keyout", key.path, "-out", cert.path, NULL };
-	enum err_code rc = program_run(argv, "", NULL, err);
+	enum err_code rc = program_run(argv, "", PROGRAM_REQUIRED_MS, NULL, err);
 	if (rc == ERR_OK && chmod(key.path, 0600) < 0)
 		rc = err_set(err, ERR_SYS, errno, "%s", key.path);
 	if (rc != ERR_OK)

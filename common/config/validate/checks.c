@@ -367,8 +367,8 @@ static void check_cluster(struct validate *v, const char *path, const json_t *va
 			wal_name);
 		return;
 	}
-	if (program_version(bin_dir_of(v), bin_name_of(v, "postgres"), program, sizeof(program),
-		    &err) != ERR_OK)
+	if (program_version(bin_dir_of(v), bin_name_of(v, "postgres"), PROGRAM_REQUIRED_MS, program,
+		    sizeof(program), &err) != ERR_OK)
 		validate_fail(v, path, value, "%s", err.text);
 	else if (strcmp(have, program) != 0 && !upgraded_by_agent(dir))
 		validate_fail(v, path, value,

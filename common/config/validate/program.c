@@ -17,8 +17,6 @@
 #include "common/core/limits.h"
 #include "common/core/str.h"
 
-#define VERSION_MS 5000 /* a program that says nothing by then is no postgres */
-
 static bool executable(const char *path)
 {
 	struct stat st;
@@ -63,8 +61,8 @@ static bool prepare_child(const void *unused)
 	       (getuid() != 0 || agent_user_enter()) && root_give_up();
 }
 
-enum err_code program_run(
-	const char *const *argv, const char *input, struct buf *out, struct err *err)
+enum err_code program_run(const char *const *argv, const char *input, int64_t timeout_ms,
+	struct buf *out, struct err *err)
 {
 	AUTO_FD fd = memfd_create("input", MFD_CLOEXEC);
 	if (fd < 0 || !file_write_all(fd, input, strlen(input)))
@@ -74,7 +72,7 @@ enum err_code program_run(
 		.errors_to_output = true,
 		.prepare = prepare_child,
 		.death_signal = SIGKILL };
-	return child_run(&c, VERSION_MS, out, err);
+	return child_run(&c, timeout_ms, out, err);
 }
 
 /* "postgres (PostgreSQL) 15.4 (Debian ...)", "... 16beta1", "... 9.6.24": the first word that
@@ -94,15 +92,16 @@ static bool major_of(const char *text, char *out, size_t len)
 	return str_copy_n(out, len, p, n);
 }
 
-enum err_code program_version(
-	const char *dir, const char *name, char *out_major, size_t out_len, struct err *err)
+enum err_code program_version(const char *dir, const char *name, int64_t timeout_ms,
+	char *out_major, size_t out_len, struct err *err)
 {
 	char path[LIMIT_PATH];
 	AUTO(buf) text = BUF_INIT(4096);
 	if (!program_find(dir, name, path, sizeof(path)))
 		return err_set(err, ERR_NOTFOUND, 0, "%s is not an executable in %s", name,
 			dir != NULL && dir[0] != '\0' ? dir : "PATH");
-	enum err_code rc = program_run((const char *[]){ path, "--version", NULL }, "", &text, err);
+	enum err_code rc = program_run(
+		(const char *[]){ path, "--version", NULL }, "", timeout_ms, &text, err);
 	if (rc == ERR_STATE && text.len > 0)
 		return err_set(err, rc, 0, "%s --version failed: %.*s", path,
 			(int)strcspn(text.data, "\n"), text.data);

@@ -7,7 +7,8 @@ import time
 
 from features.backup_rig import BOUND
 from basics.terminal import OnTerminal
-from basics.util import wait_until
+from basics.util import pg_bin, wait_until
+from members.incidents import edit_file
 
 # While the file "slow" exists, a backup or a restore first copies a megabyte each second. With "slow-fetch", n1 gets its WAL slowly.
 # Without fetch.hurried it does not skip that slow archive for a new leader.
@@ -15,6 +16,11 @@ SLOW = """#!/bin/sh
 case " $* " in *" backup "*|*" restore "*) while [ -e {work}/slow ]; do head -c 200000 /dev/zero >/dev/null; sleep 0.2; done ;; esac
 case "$PWD $*" in */n1/data\\ *RECOVERYXLOG*) [ ! -e {work}/slow-fetch ] || {{ rm -f {work}/rn1/it.n1/fetch.hurried; sleep 10; }} ;; esac
 exec {real} "$@"
+"""
+# If the file "slow" exists, the step that prepares a restore waits 7 s for the version, once.
+SLOW_VERSION = """#!/bin/sh
+[ "$1" = --version ] && grep -qa prepare /proc/$PPID/cmdline && rm {work}/slow 2>/dev/null && sleep 7
+exec {real}/postgres "$@"
 """
 
 
@@ -88,3 +94,25 @@ def test_a_backup_outlasts_the_timeout_of_idle_sessions(backups):
     b.back_up()
     b.c.leader().sql("ALTER DATABASE postgres SET idle_session_timeout = '300ms'")
     assert b.ctl("backup", "now", "--type", "full") and len(b.listed()["backups"]) == 2
+
+
+def test_a_slow_start_of_postgres_does_not_abort_a_restore(backups, work):
+    """On a busy machine, even `postgres --version` can take seconds."""
+    real = os.path.dirname(pg_bin("postgres"))
+    os.mkdir(work + "/bin")
+    for name in set(os.listdir(real)) - {"postgres"}:
+        os.symlink(f"{real}/{name}", f"{work}/bin/{name}")
+    with open(work + "/bin/postgres", "w") as f:
+        f.write(SLOW_VERSION.format(work=work, real=real))
+    os.chmod(f.name, 0o755)
+    b = backups(n=1)
+    edit_file(b.c.members[0], "bin_dir: " + real, f"bin_dir: {work}/bin")
+    b.start()
+    b.insert(1)
+    b.back_up()
+    before = b.insert(2)
+    b.insert(3)
+    with open(work + "/slow", "w"):
+        b.ctl("restore", "--to", before, "--force")
+    b.wait_rows([1, 2])
+    assert not os.path.exists(work + "/slow")

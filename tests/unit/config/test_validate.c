@@ -358,13 +358,18 @@ static void test_programs(void **state)
 	struct err err = ERR_INIT;
 	char major[32], found[512];
 	for (unsigned i = 0; i < ARRAY_LEN(rows); i++) {
-		assert_int_equal(
-			program_version(dir, rows[i].program, major, sizeof(major), &err), ERR_OK);
+		assert_int_equal(program_version(dir, rows[i].program, PROGRAM_OPTIONAL_MS, major,
+					 sizeof(major), &err),
+			ERR_OK);
 		assert_string_equal(major, rows[i].major);
 		assert_int_equal(program_version_number(major), rows[i].number);
 	}
-	assert_int_equal(program_version(dir, "mute", major, sizeof(major), &err), ERR_STATE);
-	assert_int_equal(program_version(dir, "plain", major, sizeof(major), &err), ERR_NOTFOUND);
+	assert_int_equal(
+		program_version(dir, "mute", PROGRAM_OPTIONAL_MS, major, sizeof(major), &err),
+		ERR_STATE);
+	assert_int_equal(
+		program_version(dir, "plain", PROGRAM_OPTIONAL_MS, major, sizeof(major), &err),
+		ERR_NOTFOUND);
 	snprintf(found, sizeof(found),
 		"postgresql.bin_name.initdb plain didn't pass validation: does not contain 'plain' "
 		"in '%s'\npostgresql.bin_dir  does not contain 'plain' in '%s'\n",

@@ -38,7 +38,7 @@ static bool ask(const char *program, const json_t *params, int32_t version, json
 		trial_text(params, refused, version, &text);
 		if (text.failed)
 			return false;
-		if (program_run(argv, buf_str(&text), &output, &err) == ERR_OK)
+		if (program_run(argv, buf_str(&text), PROGRAM_OPTIONAL_MS, &output, &err) == ERR_OK)
 			return true;
 		if (trial_read(buf_str(&output), buf_str(&text), params, version, refused) == 0)
 			return false;
@@ -59,8 +59,8 @@ static int32_t version_of(const struct validate *v)
 	struct err err = ERR_INIT;
 	const char *name = json_path_str(v->root, "postgresql.bin_name.postgres");
 	if (program_version(json_path_str(v->root, "postgresql.bin_dir"),
-		    name != NULL && name[0] != '\0' ? name : "postgres", major, sizeof(major),
-		    &err) != ERR_OK)
+		    name != NULL && name[0] != '\0' ? name : "postgres", PROGRAM_OPTIONAL_MS, major,
+		    sizeof(major), &err) != ERR_OK)
 		return NEWEST_VERSION;
 	return program_version_number(major) + 99;
 }

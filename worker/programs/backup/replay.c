@@ -55,7 +55,8 @@ int postgres_major(const struct job *j)
 {
 	char version[32];
 	struct err err = ERR_INIT;
-	if (program_version(NULL, postgres_program(j).s, version, sizeof(version), &err) != ERR_OK)
+	if (program_version(NULL, postgres_program(j).s, PROGRAM_REQUIRED_MS, version,
+		    sizeof(version), &err) != ERR_OK)
 		fail("could not get the version of PostgreSQL: %s", err.text);
 	return program_version_number(version) / 10000;
 }

@@ -12,7 +12,8 @@ static bool has_version(const char *dir, int major, struct path *out)
 	char version[32];
 	struct err err = ERR_INIT;
 	if (!program_find(dir, "postgres", out->s, sizeof(out->s)) ||
-		program_version(dir, "postgres", version, sizeof(version), &err) != ERR_OK ||
+		program_version(dir, "postgres", PROGRAM_REQUIRED_MS, version, sizeof(version),
+			&err) != ERR_OK ||
 		program_version_number(version) != major * 10000)
 		return false;
 	*strrchr(out->s, '/') = '\0';

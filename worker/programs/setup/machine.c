@@ -278,7 +278,8 @@ static bool has_postgres(struct setup *s, int wanted)
 	char path[LIMIT_PATH], major[16];
 	if (!program_find(s->bin_dir, "initdb", path, sizeof(path)))
 		return false;
-	enum err_code rc = program_version(s->bin_dir, "postgres", major, sizeof(major), NULL);
+	enum err_code rc = program_version(
+		s->bin_dir, "postgres", PROGRAM_REQUIRED_MS, major, sizeof(major), NULL);
 	if (rc != ERR_OK)
 		return false;
 	s->major = program_version_number(major) / 10000;

@@ -126,8 +126,8 @@ static void warn_of_old_pgbouncer(const char *program)
 	AUTO(buf) output = BUF_INIT(4096);
 	struct err err = ERR_INIT;
 	char version[16];
-	if (program_run((const char *[]){ program, "--version", NULL }, "", &output, &err) ==
-			ERR_OK &&
+	if (program_run((const char *[]){ program, "--version", NULL }, "", PROGRAM_OPTIONAL_MS,
+		    &output, &err) == ERR_OK &&
 		sscanf(buf_str(&output), "PgBouncer %15[0-9.]", version) == 1 &&
 		strverscmp(version, "1.21") < 0)
 		fprintf(stderr,
