@@ -78,6 +78,8 @@ struct ha_repair {
 	uint64_t compared_lsn; /* the replay LSN at which a stall last caused a divergence check */
 	int64_t restarted_for; /* the upstream's timeline for which a stall last caused a restart */
 	bool restart_due;
+	bool promoting;	      /* the holder of the leader key does not report that it leads */
+	int64_t promoting_ms; /* when that ended; the present time while it lasts */
 	/* Postmasters that failed in a row. */
 	unsigned failures;
 	uint64_t failed_generation;

@@ -296,6 +296,37 @@ static void test_a_hanging_restore_command_gives_way_to_the_upstream_only(void *
 	}
 }
 
+/* A command that began when the leader died has lasted ttl when the successor is promoted. The
+ * agent's own command then ends, and a restart would close the standby's sessions for nothing. */
+static void test_a_hanging_restore_command_may_end_after_a_promotion(void **state)
+{
+	(void)state;
+	enum { COMMAND_ENDS, COMMAND_HANGS, PROMOTION_HANGS };
+	for (int row = COMMAND_ENDS; row <= PROMOTION_HANGS; row++) {
+		struct fx *f = replica(true);
+		FX_SET(f->members[1].role, "replica");
+		facts.restore_since_ms = f->v.now_ms;
+		while (f->v.now_ms - facts.restore_since_ms < f->set.ttl_ms)
+			check(f, SUPPLY_UPSTREAM);
+		expect_problem(f, "restore_command has not returned");
+		if (row != PROMOTION_HANGS)
+			FX_SET(f->members[1].role, "primary");
+		f->v.now_ms += 1000;
+		fx_run(f);
+		assert_false(f->m.repair.restore_suspended);
+
+		if (row == COMMAND_ENDS)
+			facts.restore_since_ms = 0;
+		f->v.now_ms += 1000;
+		fx_run(f);
+		assert_int_equal(f->m.repair.restore_suspended, row == COMMAND_HANGS);
+		for (int i = 0; i < 3 && !f->m.repair.restore_suspended; i++)
+			check(f, SUPPLY_UPSTREAM);
+		assert_int_equal(f->m.repair.restore_suspended, row != COMMAND_ENDS);
+		free(f);
+	}
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -312,6 +343,7 @@ int main(void)
 		cmocka_unit_test(test_no_trial_start_of_a_primary),
 		cmocka_unit_test(test_pg_control),
 		cmocka_unit_test(test_a_hanging_restore_command_gives_way_to_the_upstream_only),
+		cmocka_unit_test(test_a_hanging_restore_command_may_end_after_a_promotion),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -3,6 +3,7 @@
  * refused replication login (X109). A timeout alone never causes a reinit. */
 #include <stdarg.h>
 #include <stdio.h>
+#include <sys/param.h>
 
 #include "common/core/utf8.h"
 #include "worker/ha/bootstrap/bootstrap.h"
@@ -14,6 +15,7 @@
 #define TRIAL_MAX_MS	      600000
 #define SURVIVED_MS	      2000
 #define CLONE_PAUSE_MAX_MS    3600000
+#define RESTORE_GRACE_MS      1000
 
 static bool clone_helps(enum repair_fault fault)
 {
@@ -237,6 +239,15 @@ static void watch_replay(struct step *s)
 		r->clones = 0;
 }
 
+static void watch_promotion(struct step *s)
+{
+	struct ha_repair *r = &s->m->repair;
+	bool promoting = !s->unlocked && !member_reports_leading(cluster_leader_peek(s->c));
+	if (promoting || r->promoting)
+		r->promoting_ms = s->v->now_ms;
+	r->promoting = promoting;
+}
+
 /* Re-enables a restore_command that was disabled because it hung, once PostgreSQL streams or has
  * stopped. */
 static void resume_restore(struct step *s)
@@ -457,6 +468,7 @@ void repair_remember(struct step *s)
 	watch_directory(s);
 	watch_logins(s);
 	watch_replay(s);
+	watch_promotion(s);
 	resume_restore(s);
 	take_response(s);
 	order_check(s);
@@ -483,9 +495,17 @@ static bool restart_for_timeline(struct step *s)
 		(long long)r->restarted_for);
 }
 
+/* A command that began when the leader died has lasted ttl at the failover. The agent's own command
+ * ends once the successor is promoted, so the restart waits for that, up to another ttl. */
 static bool restart_without_restore(struct step *s)
 {
 	struct ha_repair *r = &s->m->repair;
+	int64_t due_ms = MIN(r->promoting_ms + RESTORE_GRACE_MS,
+		s->v->repair->restore_since_ms + 2 * s->set->ttl_ms);
+	if (s->v->now_ms < due_ms) {
+		plan_wake(s, due_ms);
+		return false;
+	}
 	plan_restart(s);
 	r->restore_suspended = true;
 	r->suspended_generation = s->v->generation;
