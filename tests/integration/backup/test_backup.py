@@ -155,6 +155,10 @@ def test_a_repository_that_hangs_does_not_keep_a_standby_from_streaming(backups)
     wait_until(lambda: n0.sql("SELECT count(*) FROM pg_stat_replication WHERE sync_state = 'quorum'") == [(2,)], BOUND, "both are synchronous")
     started = "SELECT pg_postmaster_start_time()"
     before = [m.sql(started) for m in others]
+    # In a cluster's first seconds, fetch.hurried ends a slow fetch. Without it the fetch has lasted ttl during this slow promotion.
+    for m in others:
+        os.unlink(f"{b.base}/r{m.name}/it.{m.name}/fetch.hurried")
+        m.put("pre_promote", "sleep 2")
     b.hold("all")
     kill_node(n0)
     leader = b.c.wait_leader(BOUND, but=n0)
