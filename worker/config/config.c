@@ -241,10 +241,13 @@ void config_pg_changed(struct config *cf)
 {
 	look_where(cf);
 	cf->never_managed &= cf->server->pg.state != PG_STATE_RUNNING;
+	/* A base backup or a rewind before this start may have replaced the file. A standby cluster
+	 * would be promoted with the remote primary's, so it saves its own at once. Others wait for
+	 * the next change of state, so that the write does not delay their start. */
+	bool starts = cf->dynamic_from_store && cf->server->pg.state == PG_STATE_STARTING;
+	cf->cache_dirty |= starts && cf->g->set.standby_cluster;
 	dynamic_file_save(cf);
-	/* A base backup or a rewind before this start may have brought another cluster's file. The
-	 * next change of state replaces it, so that the start does not wait for the write. */
-	cf->cache_dirty |= cf->dynamic_from_store && cf->server->pg.state == PG_STATE_STARTING;
+	cf->cache_dirty |= starts;
 }
 
 static void adopt_document(struct config *cf, json_t *take)

@@ -229,8 +229,10 @@ def test_a_new_copy_of_the_remote_primary_does_not_keep_its_saved_configuration(
     assert "standby_cluster" not in wait_until(lambda: saved(a.members[0]), 20, "the primary saves its configuration")
     n0 = b.members[0]
     assert a.members[0].status("/config", "PATCH", {"ignore_slots": [{"name": "late"}]})[0] == 200
+    # A recovery can take hours, so the file must be right at its start. Only a new copy still has a backup_label then.
+    note_file = "[ -e backup_label ] && cp -n patroni.dynamic.json ../at-recovery.json; false"
     # The command is refused while the standby leader streams.
-    assert n0.status("/config", "PATCH", {"standby_cluster": {"primary_slot_name": "late"}})[0] == 200
+    assert n0.status("/config", "PATCH", {"standby_cluster": {"primary_slot_name": "late", "restore_command": note_file}})[0] == 200
     wait_until(lambda: logged(n0, 'replication slot "late" does not exist') and
                json.loads(b.store.get("members/n0")).get("replication_state") != "streaming", 30, "n0 does not stream")
     with concurrent.futures.ThreadPoolExecutor() as pool:
@@ -241,3 +243,5 @@ def test_a_new_copy_of_the_remote_primary_does_not_keep_its_saved_configuration(
     for m in b.members:
         wait_until(lambda: logged(m, "job ended name=pg_basebackup") == 2 and m.streams_from_somebody(), 60, f"{m.name} streams with a new copy")
         wait_until(lambda: "standby_cluster" in (saved(m) or {}), 20, f"{m.name} saves its own configuration")
+    with open(n0.dir + "/at-recovery.json") as f:
+        assert "standby_cluster" in json.load(f)
