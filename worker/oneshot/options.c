@@ -37,7 +37,7 @@ const char options_usage[] =
 	"  --witness                 run only the embedded etcd (section raft), without "
 	"PostgreSQL\n"
 	"  --recover-store           after a permanent loss of the embedded etcd's majority,\n"
-	"                            restart it from this node's data\n"
+	"                            restart it from this node's data (experimental)\n"
 	"  --user NAME               when started as root, run as this user (default: postgres)\n"
 	"  --data-dir PATH           PostgreSQL's data directory, instead of postgresql.data_dir\n"
 	"  --runtime-dir PATH        the directory for sockets and locks\n"

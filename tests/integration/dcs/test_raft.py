@@ -124,6 +124,7 @@ def test_password_and_lost_majority(votes):
     wait_until(lambda: a.cluster_id() is None, 30, "no majority")
     r = subprocess.run([program("pgregent"), "--recover-store", a.yml], capture_output=True, text=True, timeout=90, **as_pg_user())
     assert r.returncode == 0 and "The embedded etcd responds again" in r.stdout, r.stdout + r.stderr
+    assert "Keep the lost machines off" in r.stdout
     assert a.files.ctl("get", "--print-value-only", "what") == "stays\n"
     # One with its old data, one without: both come back by themselves.
     shutil.rmtree(c.files.dir)

@@ -173,6 +173,12 @@ bool files_have_snapshot(const struct raft_settings *s)
 	return saved != 0 && newest_change(s, "data/member/wal", ".wal") >= saved;
 }
 
+/* Nodes that reach no remaining node cannot learn of the recovery. */
+static void warn_of_lost_machines(void)
+{
+	printf("Keep the lost machines off while they cannot reach this node: together they would elect a second primary.\n");
+}
+
 int files_recover(const struct raft_settings *s)
 {
 	char path[LIMIT_PATH];
@@ -203,6 +209,7 @@ int files_recover(const struct raft_settings *s)
 	int fd = open(path, O_RDWR | O_CLOEXEC | O_NOFOLLOW);
 	if (fd < 0 || fcntl(fd, F_GETLK, &l) < 0 || l.l_type == F_UNLCK) {
 		printf("The agent of this node is not running: at its next start, etcd continues with this node's data and without the lost members, unless they have a majority by then.\n");
+		warn_of_lost_machines();
 		return 0;
 	}
 	if (l.l_pid > 0) /* 0: it runs in another container, and looks by itself */
@@ -217,6 +224,7 @@ int files_recover(const struct raft_settings *s)
 	}
 	if (print_refusal(s))
 		return 1;
-	printf("The embedded etcd responds again. Lost members rejoin automatically when their machines return.\n");
+	printf("The embedded etcd responds again. A lost member rejoins when it returns and reaches this node.\n");
+	warn_of_lost_machines();
 	return 0;
 }
