@@ -84,13 +84,15 @@ struct member {
 	enum vip_offer vip_offer;
 	struct forecast forecast;
 	struct stray_timeline stray;
-	bool collation_differs;	       /* it sorts text differently from the leader (X240) */
-	bool wal_damaged;	       /* it cannot replay what it has received (X352) */
-	bool checksum_failures;	       /* its PostgreSQL has found damaged pages (X310) */
-	bool lacks_software;	       /* that a database needs (X310) */
-	char cannot_reach[LIMIT_NAME]; /* the leader whose address takes no connection from it */
-	bool slots_reported;	       /* logical_slots or slot_copies is there */
-	struct slot_report *slots;     /* their entries, sorted by name; owned by the cluster */
+	bool collation_differs; /* it sorts text differently from the leader (X240) */
+	bool wal_damaged;	/* it cannot replay what it has received (X352) */
+	bool checksum_failures; /* its PostgreSQL has found damaged pages (X310) */
+	bool lacks_software;	/* that a database needs (X310) */
+	/* The member whose PostgreSQL takes no connection from this one. A standby checks only the
+	 * leader, and the leader also checks the standbys. */
+	char cannot_reach[LIMIT_NAME];
+	bool slots_reported;	   /* logical_slots or slot_copies is there */
+	struct slot_report *slots; /* their entries, sorted by name; owned by the cluster */
 	unsigned slot_count;
 	int64_t pg_upgrade_id; /* the major upgrade that the part is about; 0 = none */
 	enum pgu_part pg_upgrade_part;

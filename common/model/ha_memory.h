@@ -67,7 +67,8 @@ struct ha_seen_memory {
 		int failover_priority;
 	} members[LIMIT_MEMBERS];
 	unsigned member_count;
-	int64_t leader_timeline; /* in the member key of the current leader; 0 = not known */
+	bool leader_cannot_reach_me; /* its member key said so (X204) */
+	int64_t leader_timeline;     /* in the member key of the current leader; 0 = not known */
 	/* The latest /sync, for a leader race after the DCS has lost that key or was restored. */
 	struct {
 		char leader[LIMIT_NAME]; /* "" = none was read in synchronous mode */

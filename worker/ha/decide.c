@@ -181,6 +181,19 @@ static bool stage_is_stale(const struct step *s)
 	return s->v->store == STORE_FAILING && !m->cycle.began.store_failing;
 }
 
+/* Only the leader notices that this standby's port is closed, and its member key may be gone when
+ * the leader race begins (X204). */
+static void remember_closed_port(struct step *s, const struct member *leader)
+{
+	if (leader == NULL)
+		return;
+	bool closed = !str_eq(leader->name, s->v->name) && str_eq(leader->cannot_reach, s->v->name);
+	if (closed && !s->m->seen.leader_cannot_reach_me)
+		plan_note(s, HA_LOG_WARNING,
+			"the leader cannot connect to this member, which will let other standbys lead first rule=X204");
+	s->m->seen.leader_cannot_reach_me = closed;
+}
+
 /* Remembers the member list while the cluster has a leader. The leader race polls these members
  * even after their member keys have expired (A2). */
 static void cluster_remember(struct step *s)
@@ -199,6 +212,7 @@ static void cluster_remember(struct step *s)
 		m->leader.lock_won = true;
 	const struct member *leader = cluster_leader_peek(c);
 	m->seen.leader_timeline = leader != NULL ? leader->timeline : 0;
+	remember_closed_port(s, leader);
 	if (s->paused || leader != NULL)
 		m->seen.leader_fence = s->paused || leader->pause ? LEADER_UNFENCED : LEADER_FENCED;
 	if (!s->v->c_fresh || leader_key_just_won(s) ||

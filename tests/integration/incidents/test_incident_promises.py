@@ -11,7 +11,7 @@ import pytest
 
 from basics.pki import dated_certificate, pki  # noqa: F401
 from basics.util import free_port, give_to_pg_user, pg_bin, run_pg, wait_until
-from members.incidents import BOUND, POLL_S, aside, connect, edit_file, frozen, pid_of, reconfigure, settings, start, stop
+from members.incidents import BOUND, POLL_S, aside, connect, edit_file, frozen, pid_of, power_off, reconfigure, settings, start, stop
 
 without_systemd = pytest.mark.skipif(os.path.exists("/run/systemd/system"), reason="with systemd, Reboot needs an agent that is a service")
 
@@ -144,6 +144,20 @@ def test_no_failover_is_promised_to_a_standby_that_takes_no_connection(make):
     reconfigure(n2, closed, right)
     op.all_clear()
     assert "Successfully" in op.ok("switchover", "--candidate", "n2", "--force")
+
+
+@pytest.mark.parametrize("end", [stop, power_off])
+def test_a_standby_that_takes_no_connection_lets_others_lead_first(make, end):
+    """Only the leader can notice the closed port, and it is gone when the race begins."""
+    c, op = start(make, 2)
+    n0, n1 = c.members
+    op.all_clear()
+    reconfigure(n1, f"connect_address: 127.0.0.1:{n1.pg}", f"connect_address: 127.0.0.1:{free_port()}")
+    op.finds("cannot_reach_standby", n0, "n1 could not serve as the leader: .*Connection refused", "firewall of n1")
+    wait_until(lambda: "the leader cannot connect to this member" in n1.proc.text(), BOUND, "n1 learns of it")
+    end(n0)
+    assert c.wait_leader(BOUND, but=n0) is n1
+    assert "delaying the leader race by 3 seconds: the last leader could not connect to this member" in n1.proc.text()
 
 
 def test_a_certificate_is_named_before_it_expires(make, work):

@@ -178,6 +178,11 @@ static void sorts_unchecked(struct fx *f)
 	peers_level(f);
 	f->v.service.collation = COLLATION_IN_DOUBT;
 }
+static void port_was_closed(struct fx *f)
+{
+	peers_level(f);
+	f->m.seen.leader_cannot_reach_me = true;
+}
 static void damaged(struct fx *f)
 {
 	peers_level(f);
@@ -1493,6 +1498,8 @@ static const struct row rows[] = {
 		HA_ACQUIRE, 0, VERDICT_HOLD, "promoted self" },
 	{ "X204 collations unchecked", "", LOCK_NONE, 'R', sorts_unchecked, "X204", QUIET,
 		VERDICT_NONE, "may sort text differently" },
+	{ "X204 closed port", "", LOCK_NONE, 'R', port_was_closed, "X204", QUIET, VERDICT_NONE,
+		"the last leader could not connect" },
 	{ "X310 a sound standby has as much WAL", "", LOCK_NONE, 'R', damaged, "X310", QUIET,
 		VERDICT_NONE, "has checksum failures" },
 	{ "X310 it has checksum failures too", "", LOCK_NONE, 'R', damaged_like_the_peer, "G5",

@@ -274,14 +274,26 @@ static bool another_offers_vip(const struct step *s)
 	return false;
 }
 
-/* Delays this member if it fails its service checks or its collations are in doubt, so that an
- * equally good standby can take the leader key first. This member stays eligible, because it may be
- * the only one with every commit (X204). */
+/* Why this member might not be able to serve as the leader, or NULL. */
+static const char *doubt_about_service(const struct step *s)
+{
+	if (s->v->service.fault != SERVICE_FAULT_NONE)
+		return "this member fails its service checks";
+	if (s->m->seen.leader_cannot_reach_me)
+		return "the last leader could not connect to this member";
+	if (s->v->service.collation == COLLATION_IN_DOUBT)
+		return "this machine may sort text differently from the last leader";
+	return NULL;
+}
+
+/* Delays a member that might not be able to serve, so that an equally good standby can take the
+ * leader key first. This member stays eligible, because it may be the only one with every commit
+ * (X204). */
 static bool fit_standby_awaited(struct step *s)
 {
-	bool fails = s->v->service.fault != SERVICE_FAULT_NONE;
-	bool lacks_vip = !fails && another_offers_vip(s);
-	if ((!fails && !lacks_vip && s->v->service.collation != COLLATION_IN_DOUBT) || s->primary ||
+	const char *doubt = doubt_about_service(s);
+	bool lacks_vip = s->v->service.fault == SERVICE_FAULT_NONE && another_offers_vip(s);
+	if ((doubt == NULL && !lacks_vip) || s->primary ||
 		str_eq(s->c->failover_candidate, s->v->name))
 		return false;
 	if (s->m->race.unfit_ms == 0)
@@ -295,9 +307,7 @@ static bool fit_standby_awaited(struct step *s)
 			"delaying the leader race by %d seconds: this member cannot serve the virtual IP",
 			UNFIT_DELAY_MS / 1000);
 	return plan_done(s, RULE_X204, "delaying the leader race by %d seconds: %s",
-		UNFIT_DELAY_MS / 1000,
-		fails ? "this member fails its service checks"
-		      : "this machine may sort text differently from the last leader");
+		UNFIT_DELAY_MS / 1000, doubt);
 }
 
 /* Whether a member that stays has every commit that this one has. */

@@ -9,6 +9,7 @@
 #include "common/core/clock.h"
 #include "common/core/str.h"
 #include "common/core/utf8.h"
+#include "common/status/catalogue.h"
 #include "worker/ha/outage/unfit_leader.h"
 #include "worker/server/health/hang.h"
 
@@ -458,6 +459,8 @@ void service_checks_follow(struct server *srv, void (*changed)(void *arg), void 
 	pooler_check_follow(&sc->pooler, srv);
 	standby_check_follow(
 		&sc->standbys, srv, are_wanted(srv) && leads(srv) && leader_to_check(srv) != NULL);
+	if (!leads(srv) || interval_ms == 0)
+		standby_check_forget(&sc->standbys);
 	bool reached = are_wanted(srv) && !leads(srv) && sc->address.outcome == CHECK_PASSED;
 	login_check_follow(&sc->login, srv, reached ? leader_to_check(srv) : NULL);
 	/* Also start the checks that are almost due, which saves the worker a separate wakeup. */
@@ -497,6 +500,9 @@ void service_checks_describe_in_key(const struct server *srv, json_t *out)
 		json_object_set_new(out, "service_checks", json_string("passed"));
 	if (sc->address.outcome == CHECK_FAILED)
 		json_object_set_new(out, "cannot_reach", json_string(sc->address_of));
+	else if (sc->standbys.closed[0] != '\0' &&
+		 !entry_is_ignored(CONDITION_CANNOT_REACH_STANDBY, srv->g->dynamic))
+		json_object_set_new(out, "cannot_reach", json_string(sc->standbys.closed));
 }
 
 static json_t *describe(const struct service_check *c)

@@ -62,6 +62,14 @@ static void run_step(struct co *co)
 	CO_END(co);
 }
 
+static void set_closed(struct standby_check *c, const char *name)
+{
+	if (str_eq(c->closed, name))
+		return;
+	str_copy_or_empty(c->closed, sizeof(c->closed), name);
+	stale_member(c->srv->g);
+}
+
 static void on_run(struct co *co, void *arg)
 {
 	struct standby_check *c = arg;
@@ -73,6 +81,8 @@ static void on_run(struct co *co, void *arg)
 		memcpy(c->failing, c->member, sizeof(c->failing));
 		memcpy(c->failure, c->reason, sizeof(c->failure));
 	}
+	if (co->result_ok || standby_check_fails(c))
+		set_closed(c, co->result_ok ? "" : c->failing);
 	c->runs = false;
 	c->ended_ms = clock_boot_ms();
 	if (failed_before != standby_check_fails(c))
@@ -100,6 +110,11 @@ void standby_check_follow(struct standby_check *c, struct server *srv, bool want
 	c->srv = srv;
 	c->runs = true;
 	co_start(&c->co, &srv->host, run_step, on_run, c);
+}
+
+void standby_check_forget(struct standby_check *c)
+{
+	set_closed(c, "");
 }
 
 bool standby_check_fails(const struct standby_check *c)

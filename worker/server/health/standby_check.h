@@ -12,6 +12,9 @@ struct standby_check {
 	 * PostgreSQL. A round ends at the first such standby. */
 	unsigned failures;
 	char failing[LIMIT_NAME], failure[400];
+	/* `failing`, once its failures count. Unlike them it outlasts a pause of the check, because
+	 * the leader race after a stop needs it (X204). "" = none. */
+	char closed[LIMIT_NAME];
 	/* private */
 	char member[LIMIT_NAME], reason[400]; /* of the round that runs */
 	struct server *srv;
@@ -24,4 +27,6 @@ struct standby_check {
 /* Call after each event-loop iteration. HA cycles wake the loop often enough, so there is no
  * timer. */
 void standby_check_follow(struct standby_check *c, struct server *srv, bool wanted);
+/* Call when this member does not lead, or the checks are off. */
+void standby_check_forget(struct standby_check *c);
 bool standby_check_fails(const struct standby_check *c);
