@@ -13,6 +13,7 @@
 
 #include "common/core/child.h"
 #include "common/core/str.h"
+#include "common/core/utf8.h"
 #include "common/ext/json.h"
 #include "common/model/temporary_copy.h"
 #include "ctl/access/login.h"
@@ -31,6 +32,12 @@
 #define MESSAGES_BYTES 8192
 #define POLL_MS	       100
 
+/* The table $1 and its partitions. */
+#define WITH_TREE                                                                                  \
+	"WITH RECURSIVE tree (oid) AS (SELECT $1::oid UNION SELECT inhrelid FROM tree"             \
+	" JOIN pg_inherits ON inhparent = tree.oid"                                                \
+	" JOIN pg_class c ON c.oid = inhrelid AND relispartition)"
+
 static const char table_sql[] =
 	"SELECT c.oid, c.oid::regclass, rolname, rolsuper FROM pg_class c"
 	" JOIN pg_namespace n ON n.oid = relnamespace JOIN pg_roles r ON r.oid = relowner,"
@@ -40,19 +47,13 @@ static const char table_sql[] =
 	" ORDER BY nspname";
 /* pg_dump takes a partitioned table without its partitions, and so without its rows. */
 static const char patterns_sql[] =
-	"WITH RECURSIVE tree (oid) AS (SELECT $1::oid UNION SELECT inhrelid FROM tree"
-	" JOIN pg_inherits ON inhparent = tree.oid"
-	" JOIN pg_class c ON c.oid = inhrelid AND relispartition)"
-	" SELECT format('--table=\"%s\".\"%s\"', replace(nspname, '\"', '\"\"'),"
-	" replace(relname, '\"', '\"\"')) FROM tree JOIN pg_class c USING (oid)"
-	" JOIN pg_namespace n ON n.oid = relnamespace";
+	WITH_TREE " SELECT format('--table=\"%s\".\"%s\"', replace(nspname, '\"', '\"\"'),"
+		  " replace(relname, '\"', '\"\"')) FROM tree JOIN pg_class c USING (oid)"
+		  " JOIN pg_namespace n ON n.oid = relnamespace";
 /* What the load would give to a role that did not have it. The owner of a partition has its code
  * run with the rights of the table's owner. A publication forgets the exception for a dropped
  * table, and would send all its rows. The column prexcept exists from PostgreSQL 19 on. */
-static const char exposed_sql[] =
-	"WITH RECURSIVE tree (oid) AS (SELECT $1::oid UNION SELECT inhrelid FROM tree"
-	" JOIN pg_inherits ON inhparent = tree.oid"
-	" JOIN pg_class c ON c.oid = inhrelid AND relispartition)"
+static const char exposed_sql[] = WITH_TREE
 	" SELECT format('The partition %s belongs to %s, whose code could run with the rights of %s',"
 	" c.oid::regclass, c.relowner::regrole, t.relowner::regrole),"
 	" format('ALTER TABLE %s OWNER TO %s, if you trust its constraints and indexes',"
@@ -62,12 +63,24 @@ static const char exposed_sql[] =
 	" created again', pubname, prrelid::regclass), format('DROP PUBLICATION %I, if its consumers"
 	" may get those rows', pubname) FROM tree JOIN pg_publication_rel r ON prrelid = tree.oid"
 	" JOIN pg_publication p ON p.oid = prpubid WHERE (to_jsonb(r)->>'prexcept')::bool LIMIT 1";
+/* What pg_restore cannot load as it was. It attaches a partition before it loads the rows, so the
+ * parent's triggers would change them, and its indexes would exist twice. Only a superuser can
+ * grant a privilege in the name of another role. */
+static const char unloadable_sql[] = WITH_TREE
+	" SELECT format('%s is a partition of %s, and can be loaded only as a table of its own',"
+	" inhrelid::regclass, inhparent::regclass), format('ALTER TABLE %s DETACH PARTITION %s, and after"
+	" the load run in the cluster: ALTER TABLE %1$s ATTACH PARTITION %2$s %s', inhparent::regclass,"
+	" inhrelid::regclass, pg_get_expr(relpartbound, c.oid)) FROM pg_inherits"
+	" JOIN pg_class c ON c.oid = inhrelid WHERE inhrelid = $1::oid AND relispartition"
+	" UNION ALL SELECT format('%s has passed on a privilege on %s, which the owner cannot do in its"
+	" name', grantor::regrole, c.oid::regclass), format('REVOKE GRANT OPTION FOR ALL ON %s FROM %s"
+	" CASCADE, and grant those privileges again after the load', c.oid::regclass, grantor::regrole)"
+	" FROM tree JOIN pg_class c USING (oid) JOIN pg_roles r ON r.oid = relowner AND NOT rolsuper,"
+	" LATERAL (SELECT relacl UNION ALL SELECT attacl FROM pg_attribute WHERE attrelid = c.oid"
+	" AND NOT attisdropped) AS acls (acl), aclexplode(acl) WHERE grantor <> relowner LIMIT 1";
 /* What DROP TABLE removes without an error, and a dump of the table does not have. The applications
  * notice none of it. A publication of all tables or of a schema takes the table by itself. */
-static const char left_out_sql[] =
-	"WITH RECURSIVE tree (oid) AS (SELECT $1::oid UNION SELECT inhrelid FROM tree"
-	" JOIN pg_inherits ON inhparent = tree.oid"
-	" JOIN pg_class c ON c.oid = inhrelid AND relispartition)"
+static const char left_out_sql[] = WITH_TREE
 	" SELECT format('%s is no longer in the publication %I. Run ALTER PUBLICATION %2$I ADD TABLE"
 	" %1$s, with any column list and row filter, and give its consumers a new copy of the table.',"
 	" prrelid::regclass, pubname) FROM tree JOIN pg_publication_rel ON prrelid = tree.oid"
@@ -78,7 +91,10 @@ static const char left_out_sql[] =
 	" JOIN pg_subscription s ON s.oid = srsubid"
 	" UNION ALL SELECT format('%s inherited from it, and was not copied. Copy it back too.',"
 	" inhrelid::regclass) FROM pg_inherits JOIN pg_class c ON c.oid = inhrelid"
-	" WHERE inhparent = $1::oid AND NOT relispartition";
+	" WHERE inhparent = $1::oid AND NOT relispartition"
+	" UNION ALL SELECT format('%s has lost a statistics object. Run as its owner: %s',"
+	" stxrelid::regclass, pg_get_statisticsobjdef(s.oid)) FROM tree"
+	" JOIN pg_statistic_ext s ON stxrelid = tree.oid";
 /* The extension that keeps the table's rows in tables of its own, as TimescaleDB does. A dump has
  * neither those rows nor the extension's record of the table. Only catalogs are read, because the
  * database's owner could have put code behind any other name. */
@@ -105,7 +121,7 @@ struct run {
 	const json_t *leader;
 	PGconn *admin;		   /* the superuser's session in the cluster's database */
 	PGresult *table, *cluster; /* of table_sql and cluster_sql */
-	const char *name, *owner;  /* of the table; borrowed from that result */
+	const char *name, *owner;  /* of the table; borrowed */
 	char stand_in[LIMIT_NAME]; /* the role that loads the table; "" = not created */
 	char password[PASSWORD_CHARS + 1];
 };
@@ -122,10 +138,35 @@ static const char *shown(const char *name, struct buf *out)
 	return buf_str(out);
 }
 
+/* The session converts no text, so a name that was typed in UTF-8 is converted here. The result is
+ * NULL or has no row if the name needs no conversion. */
+static PGresult *convert_name(const struct run *r, const char *given)
+{
+	AUTO(buf) hex = BUF_INIT(MESSAGES_BYTES);
+	AUTO_FREE char *repaired = strdup(given);
+	bool ascii = true;
+	if (repaired == NULL)
+		fail("out of memory");
+	utf8_repair(repaired, '?');
+	for (const unsigned char *p = (const unsigned char *)given; *p != '\0'; p++) {
+		buf_addf(&hex, "%02x", *p);
+		ascii = ascii && *p < 0x80;
+	}
+	if (ascii || hex.failed || !str_eq(repaired, given))
+		return NULL;
+	return copy_login_query(r->copy.admin,
+		"SELECT convert_from(decode($1, 'hex'), 'UTF8')"
+		" WHERE getdatabaseencoding() NOT IN ('UTF8', 'SQL_ASCII')",
+		buf_str(&hex), "convert the name to the database's encoding");
+}
+
 static void find_table(struct run *r, const char *given)
 {
 	AUTO(buf) names = BUF_INIT(MESSAGES_BYTES);
-	r->table = copy_login_query(r->copy.admin, table_sql, given, "look up the table");
+	PGresult *converted = convert_name(r, given);
+	bool differs = converted != NULL && PQntuples(converted) > 0;
+	r->table = copy_login_query(r->copy.admin, table_sql,
+		differs ? PQgetvalue(converted, 0, 0) : given, "look up the table");
 	for (int i = 0; i < PQntuples(r->table); i++) {
 		buf_adds(&names, i > 0 ? ", " : "");
 		buf_add_shown(&names, PQgetvalue(r->table, i, 1));
@@ -134,8 +175,9 @@ static void find_table(struct run *r, const char *given)
 		fail("The database %s of the copy has no table %s", r->copy.database, given);
 	if (PQntuples(r->table) > 1)
 		fail("Give the table with its schema: %s", buf_str(&names));
-	r->name = PQgetvalue(r->table, 0, 1);
+	r->name = differs ? given : PQgetvalue(r->table, 0, 1);
 	r->owner = PQgetvalue(r->table, 0, 2);
+	PQclear(converted);
 }
 
 static void check_keeper(const struct run *r)
@@ -151,12 +193,13 @@ static void check_keeper(const struct run *r)
 	PQclear(keeper);
 }
 
-static void check_exposure(const struct run *r)
+/* A row of that query has the cause of a refusal, and the statement that removes it. */
+static void refuse_if_found(const struct run *r, const char *sql)
 {
 	AUTO(buf) cause = BUF_INIT(MESSAGES_BYTES);
 	AUTO(buf) statement = BUF_INIT(MESSAGES_BYTES);
-	PGresult *found = copy_login_query(r->copy.admin, exposed_sql, PQgetvalue(r->table, 0, 0),
-		"look up the partitions and publications");
+	PGresult *found = copy_login_query(
+		r->copy.admin, sql, PQgetvalue(r->table, 0, 0), "check the table in the copy");
 	if (PQntuples(found) > 0)
 		fail("%s. Nothing was changed.\n"
 		     "To copy it back anyway, open the copy with pgregentctl psql --copy -- -U %s, and run there: %s",
@@ -382,7 +425,8 @@ void restore_copy_back(struct ctl *c, const struct args *a, struct view *v)
 	root_forget_environment();
 	find_table(&r, args_value(a, "copy-back"));
 	check_keeper(&r);
-	check_exposure(&r);
+	refuse_if_found(&r, exposed_sql);
+	refuse_if_found(&r, unloadable_sql);
 	PGresult *patterns = copy_login_query(
 		r.copy.admin, patterns_sql, PQgetvalue(r.table, 0, 0), "list the partitions");
 	PGresult *left_out = copy_login_query(r.copy.admin, left_out_sql, PQgetvalue(r.table, 0, 0),

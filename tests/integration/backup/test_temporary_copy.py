@@ -145,6 +145,50 @@ def test_copy_back_names_what_the_table_has_lost(backups):
     assert "everything" not in said
 
 
+@pytest.mark.parametrize("owner", ["shop", "postgres"])
+def test_copy_back_of_unusual_tables(backups, owner):
+    b = backups(n=1).start()
+    n0, = b.c.members
+    n0.sql("CREATE ROLE shop; CREATE ROLE lead; CREATE ROLE analyst")
+    n0.sql(f"CREATE DATABASE shop OWNER {owner} ENCODING 'LATIN1' LOCALE 'C' TEMPLATE template0")
+
+    def in_shop(*statements):
+        return run_in(connect(n0, dbname="shop"), "SET ROLE " + owner, *statements)
+    in_shop("CREATE TABLE visits(day int PRIMARY KEY, note text) PARTITION BY LIST (day)", "CREATE INDEX ON visits(note)",
+            "CREATE TABLE monday PARTITION OF visits FOR VALUES IN (1)", "CREATE TABLE tuesday PARTITION OF visits FOR VALUES IN (2)",
+            "INSERT INTO visits VALUES (1, 'as it was'), (2, 'as it was')",
+            "CREATE FUNCTION stamp() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN NEW.note = now(); RETURN NEW; END'",
+            "CREATE TRIGGER stamp BEFORE INSERT ON visits FOR EACH ROW EXECUTE FUNCTION stamp()", "CREATE TABLE größe AS SELECT 'weiß' AS colour",
+            "CREATE TABLE towns(zip int, town text)", "CREATE STATISTICS zip_town (dependencies) ON zip, town FROM towns",
+            "CREATE TABLE cards(id int)", "GRANT SELECT ON cards TO lead WITH GRANT OPTION", "SET ROLE lead", "GRANT SELECT ON cards TO analyst")
+    b.back_up()
+    target = b.insert(1)
+    in_shop("DROP TABLE monday, größe, towns, cards")
+    command = printed(b.ctl("restore", "--to", target, "--copy", "--database", "shop"), "--copy-back")
+
+    def copy_back(table):
+        return shell(b, command.replace("TABLE", table))
+
+    def refused(table):
+        said = shell(b, "! %s 2>&1" % command.replace("TABLE", table))
+        assert in_shop(f"SELECT to_regclass('{table}')") == [(None,)]
+        in_copy(n0, re.search("run there: ([^,]*),", said)[1], "shop")
+        return said
+    assert "Copied the table größe" in copy_back("größe")
+    assert in_shop("SELECT * FROM größe") == [("weiß",)]
+    in_shop(re.search("(CREATE STATISTICS .*)", copy_back("towns"))[1])
+    assert in_shop("SELECT stxname, stxkind::text FROM pg_statistic_ext") == [("zip_town", "{f}")]
+    attach = re.search("in the cluster: (.*)", refused("monday"))[1]
+    copy_back("monday")
+    assert in_shop(attach, "SELECT day, note FROM visits ORDER BY day") == [(1, "as it was"), (2, "as it was")]
+    assert in_shop("SELECT count(*) FROM pg_indexes WHERE tablename = 'monday'") == [(2,)]
+    if owner == "shop":
+        assert "lead has passed on a privilege" in refused("cards")
+    copy_back("cards")
+    assert in_shop("SELECT has_table_privilege('lead', 'cards', 'SELECT'), has_table_privilege('analyst', 'cards', 'SELECT')") == [
+        (True, owner == "postgres")]
+
+
 def test_copy_back_gives_no_role_more_than_it_had(backups):
     b = backups(n=1).start()
     n0, = b.c.members
