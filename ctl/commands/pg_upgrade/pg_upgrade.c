@@ -317,6 +317,30 @@ static void print_check(struct run *r, const json_t *member, const struct answer
 	(void)fflush(stdout);
 }
 
+/* The other replicas may all be delayed ones, or only for reports. */
+static void warn_of_last_standby(struct run *r, const char *keep)
+{
+	const json_t *kept = member_find(&r->v, keep);
+	bool may_lead = false, may_be_synchronous = false;
+	json_t *m;
+	size_t index;
+	if (kept == NULL || member_is_leader(kept))
+		return;
+	json_array_foreach(members(r), index, m)
+	{
+		if (m == kept || member_is_leader(m))
+			continue;
+		may_lead |= member_may_lead(m);
+		may_be_synchronous |= !document_is_on(json_object_get(m, "tags"), "nosync");
+	}
+	if (!may_be_synchronous && !str_eq(member_str(kept, "role"), "replica"))
+		print_finding(r, keep, "warning",
+			"without this replica, no standby is synchronous and none can take over until --finish; --keep none avoids that, but leaves no way back");
+	else if (!may_lead)
+		print_finding(r, keep, "warning",
+			"without this replica, no standby can take over until --finish; --keep none avoids that, but leaves no way back");
+}
+
 static void check(struct run *r, const json_t *body)
 {
 	const char *keep = json_path_str(body, "keep");
@@ -337,6 +361,8 @@ static void check(struct run *r, const json_t *body)
 	if (keep == NULL)
 		print_finding(r, r->v.scope, args_has(r->a, "check") ? "warning" : "error",
 			"no replica can be spared to stay on the old version: choose --keep MEMBER for a way back, or --keep none for a standby");
+	else
+		warn_of_last_standby(r, keep);
 	if (r->errors > 0)
 		fail("The upgrade is not possible yet; nothing was changed");
 	if (r->pause_ms > 0)

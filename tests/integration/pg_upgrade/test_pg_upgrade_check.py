@@ -57,6 +57,23 @@ def test_check_names_each_obstacle(upgrade):
     assert u.wait_serving(u.old, c.members) is n0
 
 
+@pytest.mark.parametrize("tag, warning", [("nofailover", "no standby can take over"), ("nosync", "no standby is synchronous")])
+def test_check_warns_if_the_kept_replica_is_the_last_standby(upgrade, tag, warning):
+    u = upgrade(n=3, synchronous_mode="quorum").start()
+    n0, _, n2 = u.c.members
+
+    def roles():
+        return [m["role"] for m in json.loads(n0.status("/cluster")[1])["members"]]
+    wait_until(lambda: roles() == ["leader", "quorum_standby", "quorum_standby"], BOUND, roles)
+    assert "without this replica" not in u.command("--check", "--skip-trial", "--keep", "n1")
+    with open(n2.yml, "a") as f:
+        f.write(f"tags: {{{tag}: true}}\n")
+    n2.proc.signal(signal.SIGHUP)
+    wait_until(lambda: tag in u.c.store.get("members/n2"), BOUND, "n2 has the tag")
+    wait_until(lambda: tag in n0.status("/cluster")[1], BOUND, "n0 sees the tag")
+    assert "n1: warning: without this replica, " + warning in u.command("--check", "--skip-trial", "--keep", "n1")
+
+
 @pytest.mark.root
 def test_mount_is_refused_and_symbolic_link_of_root_is_carried(upgrade):
     mounts.private()
