@@ -31,6 +31,21 @@ enum err_code runfile_write(
 		       : file_write(path, text, len, (struct file_options){ .no_sync = true }, err);
 }
 
+enum err_code runfile_write_even_if_full(
+	const char *dir, const char *name, const char *text, size_t len, struct err *err)
+{
+	char path[LIMIT_PATH];
+	enum err_code rc = runfile_write(dir, name, text, len, err);
+	if (rc == ERR_OK || err->sys_errno != ENOSPC ||
+		!str_format(path, sizeof(path), "%s/%s", dir, name))
+		return rc;
+	AUTO_FD fd = open(path, O_WRONLY | O_NOFOLLOW | O_CLOEXEC);
+	if (fd < 0 || write(fd, text, len) != (ssize_t)len || ftruncate(fd, (off_t)len) < 0)
+		return rc;
+	*err = (struct err)ERR_INIT;
+	return ERR_OK;
+}
+
 enum err_code runfile_read(const char *dir, const char *name, struct buf *out, struct err *err)
 {
 	char path[LIMIT_PATH], piece[8192];

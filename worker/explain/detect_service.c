@@ -1,4 +1,6 @@
 /* Conditions from the service checks, and from the nodes of the embedded etcd. Worker process. */
+#include <sys/statvfs.h>
+
 #include "common/core/clock.h"
 #include "common/core/str.h"
 #include "common/model/commit_module.h"
@@ -8,6 +10,8 @@
 
 #define INODES_MIN	   10000
 #define INODES_MIN_PERCENT 5
+#define RUNTIME_BYTES_MIN  (256 * 1024)
+#define RUNTIME_INODES_MIN 16
 #define STALLED_MS	   10000
 #define UNCONFIRMED_MS	   2000
 
@@ -34,6 +38,20 @@ static void detect_inodes(struct explain *ex)
 		t->inodes_free * 100 < t->inodes_total * INODES_MIN_PERCENT)
 		condition_holds(&ex->conditions, CONDITION_INODES_LOW, .setting = t->inodes_path,
 			.count = (int64_t)t->inodes_free, .limit = (int64_t)t->inodes_total);
+}
+
+/* The worker writes there itself, so this call adds no place at which it could block. A file system
+ * without a limit reports a total of 0. */
+static void detect_runtime_space(struct explain *ex)
+{
+	const char *dir = ex->g->welcome.runtime_dir;
+	struct statvfs vfs;
+	if (statvfs(dir, &vfs) < 0)
+		return;
+	bool no_space = vfs.f_blocks > 0 && vfs.f_bavail * vfs.f_frsize < RUNTIME_BYTES_MIN;
+	if (no_space || (vfs.f_files > 0 && vfs.f_favail < RUNTIME_INODES_MIN))
+		condition_holds(&ex->conditions, CONDITION_RUNTIME_DIRECTORY_FULL, .setting = dir,
+			.reason = no_space ? "almost no space" : "almost no inodes");
 }
 
 /* A commit whose wait was cancelled is visible, although no standby may have it. */
@@ -166,6 +184,7 @@ void detect_service(struct explain *ex)
 	detect_collations(ex, leads);
 	detect_address(ex);
 	detect_inodes(ex);
+	detect_runtime_space(ex);
 	if (ex->server->files.mark_is_volatile)
 		condition_holds(&ex->conditions, CONDITION_MARKER_NOT_DURABLE,
 			.setting = ex->server->pg.data_dir);

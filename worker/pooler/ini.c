@@ -346,9 +346,12 @@ enum err_code ini_write(const struct pool *pool, struct err *err)
 		return err_set(err, ERR_LIMIT, 0,
 			"PgBouncer's configuration is larger than %d bytes, or its path is too long",
 			INI_BYTES);
-	enum err_code rc = runfile_write(dir, USERS_FILE, users.data, users.len, err);
+	/* A full /run must not keep the pooler from following a new leader. */
+	enum err_code rc = runfile_write_even_if_full(dir, USERS_FILE, users.data, users.len, err);
 	if (rc == ERR_OK && hba.len > 0)
-		rc = runfile_write(dir, HBA_FILE, hba.data, hba.len, err);
-	return rc == ERR_OK ? runfile_write(dir, strrchr(path, '/') + 1, ini.data, ini.len, err)
-			    : rc;
+		rc = runfile_write_even_if_full(dir, HBA_FILE, hba.data, hba.len, err);
+	if (rc == ERR_OK)
+		rc = runfile_write_even_if_full(
+			dir, strrchr(path, '/') + 1, ini.data, ini.len, err);
+	return rc;
 }

@@ -8,7 +8,8 @@ import signal
 from features import poolers
 import psycopg2
 import pytest
-from members.incidents import Operator, aside
+from members.incidents import Operator, aside, power_off
+from namespaces.mounts import SmallDisk
 from namespaces.own_network import own_network
 from features.poolers import BOUND, ask, connect
 from basics.util import wait_until
@@ -52,6 +53,30 @@ def test_a_full_pool_and_a_pause_by_hand(work):
         wait_until(lambda: writes(member)["ok"], BOUND, "the pool serves again", 0.5)
     finally:
         cluster.stop()
+
+
+@pytest.mark.root
+@pytest.mark.parametrize("lack", ["space", "inodes"])
+def test_the_pooler_follows_a_failover_with_a_full_runtime_directory(work, lack):
+    cluster = poolers.new_cluster(work, n=2)
+    n0, n1 = cluster.members
+    with contextlib.ExitStack() as undo:
+        disk = SmallDisk(n1.run, 16 << 20)
+        undo.callback(disk.close)
+        undo.callback(cluster.stop)
+        poolers.started(cluster)
+        disk.fill() if lack == "space" else disk.leave_inodes(0)
+        power_off(n0)
+        assert cluster.wait_leader(BOUND, but=n0) is n1
+
+        def in_recovery():
+            with contextlib.suppress(psycopg2.OperationalError), contextlib.closing(connect(n1.write_port)) as conn:
+                return ask(conn, "SELECT pg_is_in_recovery()")
+        wait_until(lambda: in_recovery() == [(False,)], BOUND, "the pooler leads to the new primary", 0.5)
+        op = Operator(cluster, n1)
+        op.finds("runtime_directory_full", n1, f"has almost no {lack} left", "Free space")
+        disk.free() if lack == "space" else disk.leave_inodes(1000)
+        op.gone("runtime_directory_full")
 
 
 def test_a_pause_of_one_database(work):
