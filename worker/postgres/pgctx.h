@@ -155,6 +155,8 @@ struct pgctx {
 	bool promote_committed;
 	/* As the HA rules knew when the task began (X255, X350). */
 	bool own_wal, crash_recovered;
+	/* What reset_check.c has found and not stored yet; 0 = nothing. A clone clears it. */
+	uint64_t unsaved_reset_lsn;
 	char last_error[480];
 	/* What was told last, so that the same is not told again:
 	 * worker/postgres/operations/wal/controldata_job.c, rewind.c. */

@@ -137,12 +137,16 @@ enum files_op {
 	FILES_WRITE_TEST_BEGIN,
 	/* Answer: struct files_write_test. It does not wait for the end of the test. */
 	FILES_WRITE_TEST_RESULT,
-	/* Answer: the text of worker/programs/files/checksum_record.h; nothing = there is none. */
+	/* Answer: the text of CHECKSUM_RECORD (worker/programs/files/data_record.h), if any. */
 	FILES_CHECKSUM_RECORD,
 	/* text; "" removes that record. So does FILES_MARK when the data is replaced. */
 	FILES_SET_CHECKSUM_RECORD,
 	/* bytes: a finished struct files_wal_scan. Answer: struct files_wal_written. */
 	FILES_WAL_WRITTEN,
+	/* As the two requests for the checksum record, for the LSN up to which the leader has lost
+	   WAL. */
+	FILES_RESET_RECORD,
+	FILES_SET_RESET_RECORD,
 	FILES_OP_COUNT,
 };
 

@@ -15,6 +15,7 @@
 
 #define READ_AGAIN_FIRST_MS 20
 #define READ_AGAIN_LAST_MS  1000
+#define WAL_MESSAGE_HEADER  25 /* the letter w, two LSNs and a time */
 
 void pgc_init(struct pgc *c, struct loop *loop, const char *purpose)
 {
@@ -442,6 +443,22 @@ static void answer(struct pgc *c)
 	finish(c, dead ? PGC_CONNECT : PGC_STATEMENT, res, text);
 }
 
+/* Returns NULL if there is no memory. */
+static PGresult *result_of_wal(const char *message, int length)
+{
+	char name[] = "wal", hex[2 * PGC_WAL_BYTES + 1] = "";
+	int count = 0;
+	for (; count < PGC_WAL_BYTES && WAL_MESSAGE_HEADER + count < length; count++)
+		snprintf(hex + 2 * count, 3, "%02x",
+			(unsigned char)message[WAL_MESSAGE_HEADER + count]);
+	PGresult *res = PQmakeEmptyPGresult(NULL, PGRES_TUPLES_OK);
+	if (res != NULL && PQsetResultAttrs(res, 1, &(PGresAttDesc){ .name = name }) &&
+		PQsetvalue(res, 0, 0, hex, 2 * count))
+		return res;
+	PQclear(res);
+	return NULL;
+}
+
 /* Returns true when the WAL stream has ended without WAL, and its result or error comes next. */
 static bool stream_ended(struct pgc *c)
 {
@@ -449,11 +466,12 @@ static bool stream_ended(struct pgc *c)
 	int length;
 	while ((length = PQgetCopyData(c->conn, &message, 1)) > 0) {
 		bool wal = message[0] == 'w';
+		PGresult *res = wal ? result_of_wal(message, length) : NULL;
 		PQfreemem(message);
 		if (wal) {
 			drop_connection(c);
 			c->sqlstate[0] = '\0';
-			finish(c, PGC_OK, NULL, "");
+			finish(c, PGC_OK, res, "");
 			return false;
 		}
 	}

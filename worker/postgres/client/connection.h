@@ -27,6 +27,8 @@ MUST_USE bool pgc_params_copy(struct pgc_params *to, const struct pgc_params *fr
 void pgc_params_done(struct pgc_params *p);
 bool pgc_knows(const char *key); /* the libpq that runs here has this word */
 
+#define PGC_WAL_BYTES 512
+
 enum pgc_failure {
 	PGC_OK = 0,
 	PGC_CONNECT,   /* no connection: nobody there, lost */
@@ -96,8 +98,8 @@ bool pgc_busy(const struct pgc *c);
 /* Connect if needed, run sql with arg_count text parameters, answer by fn before deadline_ms (boot
  * time). A connection that turns out to be dead when the statement is sent is opened again once.
  * Where all connections are used, a statement without parameters goes through a walsender.
- * START_REPLICATION succeeds without a result when the first WAL arrives, and closes the
- * connection. ERR_STATE: busy. */
+ * START_REPLICATION succeeds when the first WAL arrives, and closes the connection. Its result is
+ * one value: up to PGC_WAL_BYTES of that WAL, in hexadecimal. ERR_STATE: busy. */
 MUST_USE enum err_code pgc_exec(struct pgc *c, const char *sql, const char *const *args,
 	unsigned arg_count, int64_t deadline_ms, pgc_fn fn, void *arg, struct err *err);
 /* The same for a single statement without parameters that is repeated all the time. PostgreSQL

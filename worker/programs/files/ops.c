@@ -14,7 +14,7 @@
 #include "common/core/log.h"
 #include "common/core/str.h"
 #include "worker/programs/files/basebackup.h"
-#include "worker/programs/files/checksum_record.h"
+#include "worker/programs/files/data_record.h"
 #include "worker/programs/files/unfinished_mark.h"
 #include "worker/programs/files/dir_identity.h"
 #include "worker/programs/files/disk_space.h"
@@ -440,14 +440,18 @@ static enum err_code op_mark(
 		     : mark_set(&o->fs, a->req->arg, err);
 	out->value = dir_identity_token(o->fs.data_dir);
 	bool replaces = a->req->arg == PG_MARK_REPLACING || a->req->arg == PG_MARK_COPYING;
-	return rc == ERR_OK && replaces ? checksum_record_write(&o->fs, "", err) : rc;
+	if (rc == ERR_OK && replaces)
+		rc = data_record_write(&o->fs, CHECKSUM_RECORD, "", err);
+	return rc == ERR_OK && replaces ? data_record_write(&o->fs, RESET_RECORD, "", err) : rc;
 }
 
-static enum err_code op_checksum_record(
+static enum err_code op_data_record(
 	struct ops *o, const struct args *a, struct ops_answer *out, struct err *err)
 {
-	return a->req->op == FILES_CHECKSUM_RECORD ? checksum_record_read(&o->fs, &out->data, err)
-						   : checksum_record_write(&o->fs, a->str[0], err);
+	bool reset = a->req->op == FILES_RESET_RECORD || a->req->op == FILES_SET_RESET_RECORD;
+	const char *record = reset ? RESET_RECORD : CHECKSUM_RECORD;
+	return a->str[0] == NULL ? data_record_read(&o->fs, record, &out->data, err)
+				 : data_record_write(&o->fs, record, a->str[0], err);
 }
 
 static enum err_code op_socket_locks(
@@ -541,9 +545,10 @@ static const struct op {
 	[FILES_ARCHIVE_LIST] = { "list archive status", op_archive_list, 0, REST_NONE },
 	[FILES_ARCHIVE_DONE] = { "mark archived", op_archive_done, 1, REST_NONE },
 	[FILES_MARK] = { "mark data directory", op_mark, 0, REST_NONE },
-	[FILES_CHECKSUM_RECORD] = { "read checksum failures", op_checksum_record, 0, REST_NONE },
-	[FILES_SET_CHECKSUM_RECORD] = { "record checksum failures", op_checksum_record, 1,
-		REST_NONE },
+	[FILES_CHECKSUM_RECORD] = { "read checksum failures", op_data_record, 0, REST_NONE },
+	[FILES_SET_CHECKSUM_RECORD] = { "record checksum failures", op_data_record, 1, REST_NONE },
+	[FILES_RESET_RECORD] = { "read the leader's reset", op_data_record, 0, REST_NONE },
+	[FILES_SET_RESET_RECORD] = { "record the leader's reset", op_data_record, 1, REST_NONE },
 	[FILES_CLEAR_SOCKET_LOCKS] = { "clear socket lock files", op_socket_locks, 0,
 		REST_STRINGS },
 	[FILES_CLEAR_LEFTOVERS] = { "remove base backup leftovers", op_slow, 0, REST_STRINGS },

@@ -332,6 +332,7 @@ void seq_clone_step(struct co *co)
 			CO_WAIT(co);
 			if (!co->ok)
 				goto unmarked;
+			p->unsaved_reset_lsn = 0;
 			/* A later attempt may remove only what this one leaves. */
 			s->dir_token = FILES_DIR_DISPOSABLE;
 			s->filled_token = 0;

@@ -72,8 +72,11 @@ static bool check_reset(struct seq_clone_check *s)
 	const struct pg_control *c = &s->control.files.control;
 	if (!pgctx_params_remote(s->p, s->conn, "rewind", "", s->leader.host, s->leader.port))
 		return false;
-	s->reset = (struct seq_reset_check){ .conn = s->conn,
-		.leader = s->leader.name,
+	s->reset = (struct seq_reset_check){ .p = s->p,
+		.leader = &s->leader,
+		.conn = s->conn,
+		.repl = s->conn,
+		.segment_bytes = c->valid ? c->wal_segment_size : 0,
 		.redo_lsn = c->valid ? c->checkpoint_redo : s->last.end };
 	co_call(&s->co, &s->reset.co, seq_reset_check_step);
 	return true;

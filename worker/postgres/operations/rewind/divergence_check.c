@@ -13,6 +13,7 @@
 #include "common/core/str.h"
 #include "common/core/ipc/supervisor_contract.h"
 #include "common/model/history.h"
+#include "worker/postgres/client/state_query.h"
 #include "worker/postgres/operations/identify.h"
 #include "worker/postgres/operations/rewind/branch.h"
 #include "worker/postgres/operations/rewind/waldump.h"
@@ -104,12 +105,26 @@ static bool wrote_own_wal(const struct seq_divergence_check *s)
 	return s->local.control.files.own_wal || s->p->crash_recovered;
 }
 
+/* Such a standby's WAL was all written by leaders of this cluster. */
+static bool only_received_wal(const struct seq_divergence_check *s)
+{
+	return s->local.in_recovery && !wrote_own_wal(s) && !s->local.control.files.backup_label &&
+	       s->leader.kind != TARGET_REMOTE;
+}
+
+static bool lacks_login(const struct seq_divergence_check *s)
+{
+	return s->refusal[0] != '\0';
+}
+
 /* Numbers and switch points say that we are an ancestor of the leader. Do the records? One that was
  * shut down as a primary has a last record of its own there. */
 static void prepare_wal(struct seq_divergence_check *s)
 {
 	const struct pg_files *f = &s->local.control.files;
 	s->wal = (struct seq_same_wal){ .p = s->p,
+		.repl = only_received_wal(s) ? &s->repl : NULL,
+		.repl_only = lacks_login(s),
 		.timeline = (uint32_t)s->local.timeline,
 		.history = buf_str(&s->leader_history),
 		.latest_timeline = (uint32_t)s->leader_timeline,
@@ -142,6 +157,22 @@ static bool take_identity(struct seq_divergence_check *s, uint64_t *out_system_i
 	       str_to_lsn(PQgetvalue(res, 0, 2), &s->leader_lsn);
 }
 
+/* Without the login of pg_rewind's role the check fails. But a standby that gets no WAL first looks
+ * for WAL that the leader has lost: when a clone is considered, the signs may be gone. */
+static bool goes_on_without_login(const struct seq_divergence_check *s)
+{
+	const struct probe *probe = s->p->probe;
+	bool streams = probe != NULL && probe->facts.valid && probe->facts.receiver_streaming;
+	return !s->part.ok && !s->part.cancelled && (s->refused || s->p->remote.lacked_password) &&
+	       s->evidence == NULL && only_received_wal(s) && !streams;
+}
+
+/* A physical replication connection runs no queries. Before 14 only a primary can show "off". */
+static const char *recovery_sql(const struct seq_divergence_check *s)
+{
+	return s->p->major >= 14 ? "SHOW in_hot_standby" : "SHOW transaction_read_only";
+}
+
 static void source_step(struct co *co)
 {
 	struct seq_divergence_check *s = check_of(co);
@@ -156,14 +187,19 @@ static void source_step(struct co *co)
 	co_sql(co, &p->remote, "SELECT pg_catalog.pg_is_in_recovery()", NULL, 0, SQL_MS);
 	CO_WAIT(co);
 	s->refused = identify_was_refused(co);
+	if (goes_on_without_login(s)) {
+		memcpy(s->refusal, co->note, sizeof(s->refusal));
+		co_sql(co, &s->repl, recovery_sql(s), NULL, 0, SQL_MS);
+		CO_WAIT(co);
+	}
 	if (!co->ok || PQntuples(co->res) != 1)
 		CO_RETURN(co, false, "leader: %s", co->note);
-	s->leader_recovers = PQgetvalue(co->res, 0, 0)[0] == 't';
+	s->leader_recovers = !str_eq(PQgetvalue(co->res, 0, 0), lacks_login(s) ? "off" : "f");
 	if (s->leader_recovers && s->leader.kind != TARGET_REMOTE)
 		CO_RETURN(co, false, "leader is still in recovery");
 	co_sql(co, &s->repl, "IDENTIFY_SYSTEM", NULL, 0, SQL_MS);
 	CO_WAIT(co);
-	s->refused = identify_was_refused(co);
+	s->refused |= identify_was_refused(co);
 	if (!take_identity(s, &system_id))
 		CO_RETURN(co, false, "leader: IDENTIFY_SYSTEM: %s", co->note);
 	if (control->valid && system_id != control->system_id)
@@ -362,8 +398,11 @@ static void reset_step(struct co *co)
 	struct seq_divergence_check *s = check_of(co);
 	const struct pg_control *c = &s->local.control.files.control;
 	CO_BEGIN(co);
-	s->reset = (struct seq_reset_check){ .conn = records_are_gone(s) ? NULL : &s->p->remote,
-		.leader = s->leader.name,
+	s->reset = (struct seq_reset_check){ .p = s->p,
+		.leader = &s->leader,
+		.conn = lacks_login(s) ? NULL : &s->p->remote,
+		.repl = records_are_gone(s) ? NULL : &s->repl,
+		.segment_bytes = c->valid ? c->wal_segment_size : 0,
 		.lost_lsn = leader_lost_wal(s) ? s->local.lsn + 1 : 0,
 		.redo_lsn = c->valid ? c->checkpoint_redo : s->local.lsn };
 	co_call(co, &s->reset.co, seq_reset_check_step);
@@ -371,6 +410,7 @@ static void reset_step(struct co *co)
 	if (!s->reset.found || s->evidence != NULL)
 		CO_RETURN(co, co->ok, "%s", co->note);
 	s->leader_reset = true;
+	s->refused = false;
 	s->verdict = DIVERGENCE_TWIN;
 	CO_END(co);
 }
@@ -426,6 +466,27 @@ static void conclude(struct seq_divergence_check *s)
 			s->verdict == DIVERGENCE_NONE ? "not " : "");
 }
 
+static void finish(struct seq_divergence_check *s)
+{
+	struct co *co = &s->co;
+	bool ok = co->ok;
+	if (lacks_login(s) && !s->leader_reset) {
+		ok = false;
+		co_say(co, "leader: %s", s->refusal);
+	}
+	if (ok)
+		conclude(s);
+	else
+		s->verdict = DIVERGENCE_UNKNOWN;
+	pgc_done(&s->repl);
+	buf_done(&s->leader_history);
+	if (s->verdict == DIVERGENCE_TWIN)
+		CO_RETURN(co, true,
+			"timeline %lld has diverged: the leader has different WAL under the same timeline ID",
+			(long long)s->local.timeline);
+	CO_RETURN(co, ok, "%s", co->note);
+}
+
 /* The local position is read first, so that streaming cannot overtake the leader's LSN. */
 void seq_divergence_check_step(struct co *co)
 {
@@ -436,6 +497,7 @@ void seq_divergence_check_step(struct co *co)
 	s->fork = s->ended_timeline = 0;
 	s->commits = -1;
 	s->other_branch = s->leader_reset = s->refused = false;
+	s->refusal[0] = '\0';
 	s->local.p = s->p;
 	co_call(co, &s->local.co, seq_local_position_step);
 	CO_WAIT(co);
@@ -445,7 +507,7 @@ void seq_divergence_check_step(struct co *co)
 	pgc_init(&s->repl, s->p->loop, "leader replication");
 	co_call(co, &s->part, source_step);
 	CO_WAIT(co);
-	pgc_done(&s->repl);
+	pgc_close(&s->repl);
 	if (co->ok && interrupted(s)) {
 		s->verdict = DIVERGENCE_REWINDABLE;
 	} else if (co->ok) {
@@ -459,7 +521,8 @@ void seq_divergence_check_step(struct co *co)
 		co_call(co, &s->part, before_fork_step);
 		CO_WAIT(co);
 	}
-	if (co->ok && s->verdict == DIVERGENCE_REWINDABLE && s->fork != 0 && s->evidence == NULL) {
+	if (co->ok && s->verdict == DIVERGENCE_REWINDABLE && s->fork != 0 && s->evidence == NULL &&
+		!lacks_login(s)) {
 		co_call(co, &s->part, count_commits_step);
 		CO_WAIT(co);
 	}
@@ -467,15 +530,7 @@ void seq_divergence_check_step(struct co *co)
 		co_call(co, &s->part, reset_step);
 		CO_WAIT(co);
 	}
-	if (co->ok)
-		conclude(s);
-	else
-		s->verdict = DIVERGENCE_UNKNOWN;
-	buf_done(&s->leader_history);
-	if (s->verdict == DIVERGENCE_TWIN)
-		CO_RETURN(co, true,
-			"timeline %lld has diverged: the leader has different WAL under the same timeline ID",
-			(long long)s->local.timeline);
-	CO_RETURN(co, co->ok, "%s", co->note);
+	finish(s);
+	return;
 	CO_END(co);
 }

@@ -36,6 +36,8 @@ struct seq_divergence_check {
 	int64_t began_ms, leader_timeline;
 	uint64_t leader_lsn;
 	bool other_branch, leader_recovers;
+	/* Why the role of pg_rewind cannot log in, if the check goes on without it. */
+	char refusal[sizeof(((struct co *)0)->note)];
 	bool fresh; /* not started since it was rewound or copied */
 	struct seq_same_wal wal;
 	struct seq_reset_check reset;

@@ -10,9 +10,11 @@
 #include "common/core/log.h"
 #include "common/core/str.h"
 #include "worker/postgres/operations/rewind/branch.h"
+#include "worker/postgres/operations/wal/stream_read.h"
 
 #define LOOK_MS	   5000
 #define PAGE_BYTES 8192
+_Static_assert(SAMEWAL_BYTES <= PGC_WAL_BYTES, "the stream must deliver a whole window");
 
 bool samewal_window(uint32_t timeline, uint32_t segment, uint64_t from, uint64_t to, bool last,
 	struct wal_window *out)
@@ -28,6 +30,7 @@ bool samewal_window(uint32_t timeline, uint32_t segment, uint64_t from, uint64_t
 		from = to - SAMEWAL_BYTES;
 	else if (to - from > SAMEWAL_BYTES)
 		to = from + SAMEWAL_BYTES;
+	out->lsn = from;
 	out->offset = (int64_t)(from - first);
 	out->length = (int64_t)(to - from);
 	snprintf(out->path, sizeof(out->path), "pg_wal/%08X%08X%08X", timeline,
@@ -50,39 +53,54 @@ static bool take_ours(struct seq_same_wal *s)
 	return any;
 }
 
-static void compare(struct seq_same_wal *s)
+/* The stream may deliver more than was read here. */
+static void compare(struct seq_same_wal *s, const char *theirs)
 {
-	const struct co *co = &s->co;
-	if (!co->ok) {
-		log_debug("could not compare the local WAL with the leader's: %s", co->note);
-		return;
-	}
-	if (PQntuples(co->res) != 1 || PQgetisnull(co->res, 0, 0))
-		return; /* the leader has removed that segment */
-	const char *theirs = PQgetvalue(co->res, 0, 0);
-	if (strlen(theirs) != strlen(s->ours))
-		return;
-	s->result = strcmp(theirs, s->ours) == 0 ? SAMEWAL_SAME : SAMEWAL_OTHER;
+	size_t len = strlen(s->ours);
+	if (strlen(theirs) >= len)
+		s->result = strncmp(theirs, s->ours, len) == 0 ? SAMEWAL_SAME : SAMEWAL_OTHER;
 }
 
-static void ask_leader(struct seq_same_wal *s)
+static void read_leaders_file(struct seq_same_wal *s)
 {
 	const char *args[] = { s->path, s->offset, s->length };
-	co_sql(&s->co, &s->p->remote,
+	co_sql(&s->ask, &s->p->remote,
 		"SELECT pg_catalog.encode(pg_catalog.pg_read_binary_file($1, $2::bigint, "
 		"$3::bigint, true), 'hex')",
 		args, 3, LOOK_MS);
 }
 
+/* Compares s->ours with the leader's bytes. The result stays if the leader has removed them. */
+static void ask_leader_step(struct co *co)
+{
+	struct seq_same_wal *s =
+		(struct seq_same_wal *)((char *)co - offsetof(struct seq_same_wal, ask));
+	CO_BEGIN(co);
+	if (!s->repl_only) {
+		read_leaders_file(s);
+		CO_WAIT(co);
+		if (co->ok && PQntuples(co->res) == 1 && !PQgetisnull(co->res, 0, 0))
+			compare(s, PQgetvalue(co->res, 0, 0));
+		/* Class 42 is a missing privilege or function, which would be missing at every
+		 * attempt. */
+		if (co->ok || co->cancelled || !str_starts(co->sqlstate, "42"))
+			CO_RETURN(co, co->ok, "%s", co->note);
+		log_debug(
+			"could not read the leader's WAL with the role of pg_rewind: %s", co->note);
+	}
+	if (s->repl == NULL)
+		CO_RETURN(co, true, "not compared");
+	stream_read(co, s->repl, s->asked_timeline, s->asked_lsn);
+	CO_WAIT(co);
+	if (stream_read_hex_peek(co) != NULL)
+		compare(s, stream_read_hex_peek(co));
+	CO_RETURN(co, co->ok || stream_read_was_removed(co), "%s", co->note);
+	CO_END(co);
+}
+
 static bool local_read_failed(const struct co *co)
 {
 	return !co->ok && co->sys_errno != ENOENT;
-}
-
-/* Class 42 is a missing privilege or function, which would be missing at every attempt. */
-static bool leader_read_failed(const struct co *co)
-{
-	return !co->ok && !str_starts(co->sqlstate, "42");
 }
 
 /* Requests the local bytes of this look from that timeline's file. False: there are none. */
@@ -92,6 +110,8 @@ static bool read_ours(struct seq_same_wal *s, uint32_t timeline)
 	if ((s->look == 0 && s->begin == 0) ||
 		!samewal_window(timeline, s->segment, s->begin, s->end, s->look == 1, &w))
 		return false;
+	s->asked_timeline = timeline;
+	s->asked_lsn = w.lsn;
 	memcpy(s->path, w.path, sizeof(s->path));
 	snprintf(s->offset, sizeof(s->offset), "%" PRId64, w.offset);
 	snprintf(s->length, sizeof(s->length), "%" PRId64, w.length);
@@ -164,11 +184,10 @@ void seq_same_wal_step(struct co *co)
 			CO_RETURN(co, false, "%s: %s", s->path, co->note);
 		if (!take_ours(s))
 			continue;
-		ask_leader(s);
+		co_call(co, &s->ask, ask_leader_step);
 		CO_WAIT(co);
-		if (leader_read_failed(co))
+		if (!co->ok)
 			CO_RETURN(co, false, "%s", co->note);
-		compare(s);
 		if (s->result == SAMEWAL_SAME || owner_of_segment(s) <= s->timeline ||
 			!read_ours(s, owner_of_segment(s)))
 			continue;
@@ -179,11 +198,10 @@ void seq_same_wal_step(struct co *co)
 			s->result = SAMEWAL_UNKNOWN;
 			continue;
 		}
-		ask_leader(s);
+		co_call(co, &s->ask, ask_leader_step);
 		CO_WAIT(co);
-		if (leader_read_failed(co))
+		if (!co->ok)
 			CO_RETURN(co, false, "%s", co->note);
-		compare(s);
 	}
 	CO_END(co);
 }

@@ -1,5 +1,5 @@
-/* See checksum_record.h. */
-#include "worker/programs/files/checksum_record.h"
+/* See data_record.h. */
+#include "worker/programs/files/data_record.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -9,8 +9,6 @@
 #include "worker/programs/files/dir_record.h"
 
 #define RECORD_BYTES 256
-
-static const char record[] = "checksum_failures";
 
 /* The time of PG_VERSION tells one copy of the data from the next, also if a restore or a user has
  * replaced it. pg_rewind and a move to another disk keep that time. */
@@ -23,7 +21,8 @@ static void add_identity(const struct fs *fs, struct buf *out)
 	buf_addf(out, "%lld ", (long long)st.st_mtime);
 }
 
-enum err_code checksum_record_write(const struct fs *fs, const char *text, struct err *err)
+enum err_code data_record_write(
+	const struct fs *fs, const char *record, const char *text, struct err *err)
 {
 	AUTO(buf) stored = BUF_INIT(RECORD_BYTES);
 	if (text[0] != '\0')
@@ -34,7 +33,8 @@ enum err_code checksum_record_write(const struct fs *fs, const char *text, struc
 	return dir_record_write(fs, record, buf_str(&stored), err);
 }
 
-enum err_code checksum_record_read(const struct fs *fs, struct buf *out, struct err *err)
+enum err_code data_record_read(
+	const struct fs *fs, const char *record, struct buf *out, struct err *err)
 {
 	AUTO(buf) stored = BUF_INIT(RECORD_BYTES);
 	AUTO(buf) identity = BUF_INIT(RECORD_BYTES);
