@@ -1,5 +1,6 @@
 /* Before a reinitialization deletes the data directory, a replication login to the source has to
- * succeed. Worker process. Nothing here touches the local server or its data. */
+ * succeed, and the source must have the history file of its timeline. Worker process. Nothing here
+ * touches the local server or its data. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -24,6 +25,7 @@ struct reinit_check {
 	struct pgc conn;
 	uint64_t id; /* of the request */
 	bool force, from_leader;
+	bool lacks_history; /* the source that was asked last */
 	struct pg_target sources[SOURCES_MAX];
 	unsigned source_count, at;
 	int64_t until_ms;
@@ -103,14 +105,35 @@ static const char *obstacle_of_source(const struct reinit_check *c)
 	return NULL;
 }
 
+/* After IDENTIFY_SYSTEM. pg_basebackup fails without the history file, and this member may have the
+ * only copy of it. Returns false if the timeline has none. */
+static bool ask_for_history(struct reinit_check *c)
+{
+	char sql[64];
+	int64_t timeline = 0;
+	if (PQntuples(c->co.res) != 1 || PQnfields(c->co.res) < 2 ||
+		!str_to_i64(PQgetvalue(c->co.res, 0, 1), &timeline) || timeline <= 1)
+		return false;
+	snprintf(sql, sizeof(sql), "TIMELINE_HISTORY %lld", (long long)timeline);
+	co_sql(&c->co, &c->conn, sql, NULL, 0, LOGIN_MS);
+	return true;
+}
+
 static void check_step(struct co *co)
 {
 	struct reinit_check *c = (struct reinit_check *)co;
+	const char *obstacle = NULL;
 	CO_BEGIN(co);
 	for (c->at = 0;; c->at++) {
 		log_in(c);
 		CO_WAIT(co);
-		const char *obstacle = co->ok ? obstacle_of_source(c) : co->note;
+		c->lacks_history = false;
+		obstacle = co->ok ? obstacle_of_source(c) : co->note;
+		if (obstacle == NULL && ask_for_history(c)) {
+			CO_WAIT(co);
+			c->lacks_history = !co->ok && str_eq(co->sqlstate, "58P01");
+			obstacle = co->ok ? NULL : co->note;
+		}
 		if (obstacle == NULL)
 			CO_RETURN(co, true, "the source can be copied");
 		if (c->at + 1 == c->source_count || clock_boot_ms() + LOGIN_MS > c->until_ms)
@@ -132,15 +155,20 @@ static void pass_on(struct requests *rq, uint64_t id, bool force, bool from_lead
 static void on_checked(struct co *co, void *arg)
 {
 	struct reinit_check *c = arg;
-	char text[sizeof(co->result_text) + LIMIT_NAME + 128];
+	char text[sizeof(co->result_text) + LIMIT_NAME + 256];
 	pgc_close(&c->conn); /* the base backup needs the WAL sender */
 	if (co->result_ok) {
 		pass_on(c->rq, c->id, c->force, c->from_leader);
 		return;
 	}
-	snprintf(text, sizeof(text),
-		"could not open a replication connection to %s, can not reinitialize; the data directory is untouched: %s",
-		c->sources[c->at].name, co->result_text);
+	if (c->lacks_history)
+		snprintf(text, sizeof(text),
+			"%s has lost its timeline history file, can not reinitialize; the data directory is untouched: %s. First copy it there from pg_wal of another member, or from the WAL archive",
+			c->sources[c->at].name, co->result_text);
+	else
+		snprintf(text, sizeof(text),
+			"could not open a replication connection to %s, can not reinitialize; the data directory is untouched: %s",
+			c->sources[c->at].name, co->result_text);
 	log_warning("%s", text);
 	requests_answer(c->rq, c->id, 503, API_TEXT, text);
 }

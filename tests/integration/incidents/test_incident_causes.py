@@ -2,6 +2,7 @@
 import contextlib
 import os
 import re
+import shutil
 
 import psycopg2.extras
 import pytest
@@ -90,7 +91,14 @@ def test_files_of_pg_wal_that_were_removed_by_hand(make):
         n1.sql("INSERT INTO t VALUES (2)")
         for name in (segment, "00000002.history"):
             os.unlink("%s/data/pg_wal/%s" % (n1.dir, name))
-    op.finds("not_streaming", n0, 'could not open file "pg_wal/00000002.history"', "pgregentctl reinit it n0")
+    finding = op.finds("not_streaming", n0, 'could not open file "pg_wal/00000002.history"', "pgregentctl reinit it n0")
+    # pg_basebackup needs the history file, and only the replica still has it.
+    code, text = n0.post_when_free("/reinitialize", {"force": True})
+    assert code == 503 and "00000002.history" in text and "copy it there" in text, text
+    assert "copy a missing .history file back from pg_wal of n0" in finding.hint
+    shutil.copy(n0.dir + "/data/pg_wal/00000002.history", n1.dir + "/data/pg_wal")
+    finding.run("pgregentctl reinit it n0")
+    wait_until(lambda: n0.try_sql("SELECT count(*) FROM t") == [(3,)] and n0.streams_from_somebody(), BOUND, "n0 streams again")
 
 
 def test_the_upstreams_error_about_the_slot_is_quoted(make):
