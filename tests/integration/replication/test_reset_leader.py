@@ -189,6 +189,24 @@ def test_the_replication_role_is_enough_for_an_automatic_reinit(rig, what):  # n
         assert rig.clones() == 1 and KEPT not in rig.log()
 
 
+@pytest.mark.parametrize("what", DENIALS)
+def test_an_intact_leader_is_followed_across_timelines(rig, what):  # noqa: F811
+    with denied(rig, what):
+        for promotions in 1, 2:
+            if promotions > 1:
+                rig.begin()
+            rig.leader.sql("INSERT INTO t DEFAULT VALUES")
+            for _ in range(promotions):
+                rig.stop(rig.leader)
+                rig.start_leader()
+            rig.start()
+            rig.streams()
+            rig.stop(rig.leader)
+            rig.start_leader()
+            rig.streams()
+            assert "irreversible step" not in rig.log() and KEPT not in rig.log()
+
+
 def test_a_diverged_member_is_cloned_without_the_privilege(rig):  # noqa: F811
     with denied(rig, "privilege"):
         rig.diverge()
