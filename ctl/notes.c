@@ -90,9 +90,10 @@ static const struct {
 		"certificates and memory are checked on this node only, so run it on each node.\n"
 		"Exits with 0 if all findings are of level info, 1 if there is a warning or a\n"
 		"critical finding, and 3 after an error." },
-	{ "report", "Writes a tar archive with mode 0600; its file MANIFEST lists the content.\n"
-		    "Passwords are masked, but logs and errors can hold query text and data:\n"
-		    "read the archive before you send it." },
+	{ "report",
+		"Writes a tar archive with mode 0600; its file MANIFEST lists the content.\n"
+		"Passwords, query text and the values of rows are masked. Names and the output\n"
+		"of your own scripts are not: read the archive before you send it." },
 	{ "ui", "The link works once, within 5 minutes, and only for the page of this node. The\n"
 		"login allows what the page's buttons do, and does not replace restapi.allowlist." },
 	{ "generate",

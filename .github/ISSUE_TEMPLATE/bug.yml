@@ -16,8 +16,8 @@ body:
     attributes:
       label: The file of pgregentctl report
       description: >-
-        Run `pgregentctl report -o report.tar` on a node, and attach that file, compressed with gzip. It masks passwords, but
-        can hold addresses, queries and data, so read it first. If the agent does not run, give its configuration file with `-c`.
+        Run `pgregentctl report -o report.tar` on a node, and attach that file, compressed with gzip. It masks passwords and the values of rows, but
+        holds addresses and names, so read it first. If the agent does not run, give its configuration file with `-c`.
     validations:
       required: true
   - type: input

@@ -14,6 +14,7 @@
 #include "common/core/file.h"
 #include "common/core/iso8601.h"
 #include "common/core/root.h"
+#include "ctl/commands/report/rows.h"
 #include "ctl/terminal/fail.h"
 
 #define BLOCK	  512
@@ -96,11 +97,15 @@ static json_t *masked_copy(const struct archive *a, const json_t *doc)
 		json_t *value = json_array_get(queue, i);
 		AUTO(buf) text = BUF_INIT(ARCHIVE_TEXT_BYTES);
 		if (json_is_string(value)) {
-			mask(a, json_string_value(value), &text);
+			AUTO(buf) without_secrets = BUF_INIT(ARCHIVE_TEXT_BYTES);
+			mask(a, json_string_value(value), &without_secrets);
+			rows_mask_message(buf_str(&without_secrets), &text);
 			ok = json_string_set(value, buf_str(&text)) == 0 ||
 			     json_string_set(value, SECRET_MASK) == 0;
 		} else if (json_is_array(value)) {
 			ok = json_array_extend(queue, value) == 0;
+		} else {
+			ok = rows_mask_object(value);
 		}
 		json_object_foreach(value, key, item) ok &= json_array_append(queue, item) == 0;
 	}
@@ -148,6 +153,20 @@ void archive_add_text(struct archive *a, const char *name, const char *what, con
 	add_row(&a->contents, name, what);
 }
 
+/* The secrets go first, because a part of one would not be recognized. */
+void archive_add_log(
+	struct archive *a, const char *name, const char *what, const char *log, bool journal)
+{
+	AUTO(buf) without_secrets = BUF_INIT(ARCHIVE_TEXT_BYTES);
+	AUTO(buf) masked = BUF_INIT(ARCHIVE_TEXT_BYTES);
+	mask(a, log, &without_secrets);
+	rows_mask_log(buf_str(&without_secrets), journal, &masked);
+	if (masked.failed)
+		fail("could not mask the values of rows: out of memory");
+	add_entry(a, name, buf_str(&masked), masked.len);
+	add_row(&a->contents, name, what);
+}
+
 void archive_add_json(struct archive *a, const char *name, const char *what, const json_t *doc)
 {
 	json_auto_t *masked = masked_copy(a, doc);
@@ -182,8 +201,8 @@ void archive_write(struct archive *a, const char *path)
 	clock_iso8601(clock_wall_us(), now, sizeof(now));
 	buf_addf(&manifest,
 		"Report of pgregentctl " PGREGENT_VERSION ", %s\n\n"
-		"Secrets are replaced by " SECRET_MASK
-		". The logs and a subscription's error can hold query text and data.\n\n"
+		"Secrets, query text and errors that can hold the values of rows are replaced by " SECRET_MASK
+		".\nThe logs have only the first line of each message of PostgreSQL.\n\n"
 		"Contents:\n%s\nNot collected:\n%s",
 		now, buf_str(&a->contents),
 		a->missing.len > 0 ? buf_str(&a->missing) : "  nothing\n");

@@ -16,6 +16,8 @@ void archive_init(struct archive *a);
 void archive_done(struct archive *a);
 /* what: the file's description in MANIFEST. */
 void archive_add_text(struct archive *a, const char *name, const char *what, const char *text);
+void archive_add_log(
+	struct archive *a, const char *name, const char *what, const char *log, bool journal);
 void archive_add_json(struct archive *a, const char *name, const char *what, const json_t *doc);
 void archive_omit(struct archive *a, const char *name, const char *fmt, ...) PRINTF(3, 4);
 /* Adds MANIFEST, and creates the file with mode 0600, complete or not at all. It never replaces a

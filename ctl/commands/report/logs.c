@@ -5,10 +5,12 @@
 
 #include "common/core/child.h"
 #include "common/core/root.h"
+#include "common/core/str.h"
 #include "common/ext/json.h"
 #include "ctl/access/file_tail.h"
 #include "ctl/commands/doctor/doctor.h"
 #include "ctl/commands/report/archive.h"
+#include "ctl/commands/report/log_formats.h"
 #include "ctl/terminal/fail.h"
 
 #define TAIL_BYTES    (1024 * 1024)
@@ -16,10 +18,13 @@
 #define JOURNAL_BYTES (64 * TAIL_BYTES)
 #define JOURNAL_MS    15000
 
+enum format { FORMAT_TEXT, FORMAT_JOURNAL, FORMAT_CSV, FORMAT_JSON };
+
 /* A line that was cut is dropped, because a part of a secret would not be recognized. */
-static void add_log(
-	struct archive *a, const char *name, const char *source, struct buf *log, bool cut)
+static void add_log(struct archive *a, const char *name, const char *source, struct buf *log,
+	bool cut, enum format format)
 {
+	AUTO(buf) rewritten = BUF_INIT(ARCHIVE_TEXT_BYTES);
 	AUTO(buf) what = BUF_INIT(4 * LIMIT_PATH);
 	/* A crash can leave zero bytes in a log, and the text would end at the first. */
 	for (size_t i = 0; i < log->len; i++) {
@@ -28,10 +33,16 @@ static void add_log(
 	}
 	const char *text = cut ? strchrnul(buf_str(log), '\n') : buf_str(log);
 	buf_addf(&what, "%s%s", cut ? "the last 1 MiB of " : "", source);
-	archive_add_text(a, name, buf_str(&what), text + (cut && *text == '\n'));
+	text += cut && *text == '\n';
+	if (format == FORMAT_CSV || format == FORMAT_JSON) {
+		(format == FORMAT_CSV ? log_formats_from_csv : log_formats_from_json)(
+			text, &rewritten);
+		text = buf_str(&rewritten);
+	}
+	archive_add_log(a, name, buf_str(&what), text, format == FORMAT_JOURNAL);
 }
 
-static bool add_file(struct archive *a, const char *name, const char *path)
+static bool add_file(struct archive *a, const char *name, const char *path, enum format format)
 {
 	AUTO(buf) log = BUF_INIT(TAIL_BYTES + 1);
 	bool cut = false;
@@ -39,7 +50,7 @@ static bool add_file(struct archive *a, const char *name, const char *path)
 	if (error != 0)
 		archive_omit(a, name, "could not read %s: %s", path, strerror(error));
 	else
-		add_log(a, name, path, &log, cut);
+		add_log(a, name, path, &log, cut, format);
 	return error == 0;
 }
 
@@ -52,7 +63,7 @@ static bool add_agent_log(struct archive *a, const struct doctor *d)
 		return false;
 	}
 	put_format(path, sizeof(path), "%s/patroni.log", dir);
-	return add_file(a, "agent.log", path);
+	return add_file(a, "agent.log", path, FORMAT_TEXT);
 }
 
 /* The file current_logfiles has lines such as "stderr log/postgresql-Mon.log", and outlasts the
@@ -75,7 +86,10 @@ static bool add_postgres_log(struct archive *a, const struct doctor *d)
 	}
 	put_format(path, sizeof(path), "%s%s%.*s", name[0] == '/' ? "" : d->data_dir,
 		name[0] == '/' ? "" : "/", (int)strcspn(name, "\n"), name);
-	return add_file(a, "postgresql.log", path);
+	return add_file(a, "postgresql.log", path,
+		str_starts(buf_str(&list), "csvlog ")	 ? FORMAT_CSV
+		: str_starts(buf_str(&list), "jsonlog ") ? FORMAT_JSON
+							 : FORMAT_TEXT);
 }
 
 static void add_journal(struct archive *a)
@@ -100,7 +114,7 @@ static void add_journal(struct archive *a)
 			"journalctl shows this user no entries of pgregent.service or patroni.service");
 	else
 		add_log(a, name, "the last " JOURNAL_LINES " lines of the service's journal", &log,
-			cut);
+			cut, FORMAT_JOURNAL);
 }
 
 void archive_add_logs(struct archive *a, const struct doctor *d)

@@ -153,6 +153,6 @@ void cmd_report(struct ctl *c, const struct args *args)
 	archive_add_logs(&a, &d);
 	archive_write(&a, path);
 	printf("Wrote %s; its file MANIFEST lists what it contains and what is missing.\n"
-	       "Passwords are masked, but the logs and a subscription's error can hold query text and data: read it before you send it.\n",
+	       "Passwords, query text and the values of rows are masked. Names and the output of your own scripts are not: read it before you send it.\n",
 		path);
 }

@@ -5,6 +5,7 @@ import json
 import os
 import re
 import subprocess
+import tarfile
 
 import psycopg2
 import pytest
@@ -330,6 +331,36 @@ class CollectingMember(FastMember):
     def __init__(self, *args, **kw):
         super().__init__(*args, **kw)
         edit_file(self, "logging_collector: 'off'", "logging_collector: 'on'\n    log_destination: csvlog")
+
+
+@pytest.mark.parametrize("destination", ["stderr", "csvlog"])
+def test_a_bug_report_has_no_value_of_a_row(make, publisher, work, destination):
+    class Logging(FastMember):
+        def __init__(self, cluster, name, **kw):
+            super().__init__(cluster, name, **kw)
+            edit_file(self, "logging_collector: 'off'", "logging_collector: 'on'\n    log_destination: " + destination)
+            edit_file(self, "restapi:\n", "log: {dir: %s}\nrestapi:\n" % self.dir)
+
+    c, op = start(make, 1, retrying(Logging))
+    move = Move(c, op, publisher)
+    move.leader.sql("CREATE TABLE customers (email text PRIMARY KEY, note text, age int CHECK (age > 0))")
+    move.leader.sql("INSERT INTO customers VALUES ('private-key')")
+    for values in ("'private-key'", "'a', 'private-row\nprivate \"line\", too', -987654321", "'b', '', 'private-input'"):
+        assert move.leader.try_sql("INSERT INTO customers VALUES (%s)" % values) is None
+    move.create()
+    move.follows()
+    move.sql("CREATE FUNCTION refuse() RETURNS trigger LANGUAGE plpgsql AS $$BEGIN RAISE 'bad customer %', NEW.id; END$$",
+             "CREATE TRIGGER refuse BEFORE INSERT ON t FOR EACH ROW EXECUTE FUNCTION refuse()", "ALTER TABLE t ENABLE ALWAYS TRIGGER refuse")
+    publisher.sql("INSERT INTO t VALUES (987654321)")
+    move.is_stuck("is stuck: bad customer 987654321", "Correct what the error")
+    op.ok("report", "-o", work + "/report.tar")
+    with tarfile.open(work + "/report.tar") as tar:
+        files = {os.path.basename(f.name): tar.extractfile(f).read().decode() for f in tar}
+    assert [name for name, text in files.items() if re.search('private[- ]|987654321', text)] == []
+    assert all("subscription_stuck" in files[name] for name in ("status.json", "events.json"))
+    assert "is stuck: " in files["agent.log"]
+    for kept in ('unique constraint "customers_pkey"', "INSERT INTO customers VALUES", "ready to accept connections"):
+        assert kept in files["postgresql.log"]
 
 
 def test_errors_are_found_in_a_csv_log_and_without_any_log(make, publisher):
