@@ -2,6 +2,7 @@
  * pgregent-setup. */
 #include <errno.h>
 #include <fcntl.h>
+#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -12,12 +13,30 @@
 #include "common/config/sections/backup.h"
 #include "common/config/load/local.h"
 #include "common/config/validate/deletion.h"
+#include "common/core/child.h"
 #include "common/core/str.h"
 #include "common/ext/json.h"
 #include "common/ext/yaml.h"
 #include "worker/programs/setup/setup.h"
 
 #define ENCRYPTED "Salted__" /* begins each file of an encrypted repository */
+#define SHARE_MS  20000	     /* enough for an automount */
+
+/* A call into a share that hangs never returns, so another process makes the first one. Its result
+ * does not matter. It may outlive SIGKILL, so it is not awaited, and gets no pipe of the caller. */
+static enum err_code check_responds(const char *path, struct err *err)
+{
+	AUTO_FD nowhere = open("/dev/null", O_RDWR | O_CLOEXEC);
+	struct child c = { .argv = (const char *[]){ "test", "-w", path, NULL },
+		.output = nowhere,
+		.errors_to_output = true };
+	if (nowhere < 0 || child_start(&c, NULL) != ERR_OK || child_wait(&c, SHARE_MS))
+		return ERR_OK;
+	kill(c.pid, SIGKILL);
+	return err_set(err, ERR_TIMEOUT, 0,
+		"%s has not responded within %d s: check the mount and its server, and run the command again",
+		path, SHARE_MS / 1000);
+}
 
 /* Such a mistake would give unencrypted backups. Returns NULL if there is none. */
 static const char *passphrase_mistake(const json_t *tree)
@@ -35,6 +54,8 @@ static const char *passphrase_mistake(const json_t *tree)
 static json_t *read_section(const char *option, const char *where, struct err *err)
 {
 	struct stat st;
+	if (check_responds(where, err) != ERR_OK)
+		return NULL;
 	AUTO_ROOT root = root_for_path(ROOT_READS_INPUT, where);
 	if (stat(where, &st) != 0 || !S_ISREG(st.st_mode)) {
 		json_t *section = where[0] == '/' ? json_pack("{s:s}", "repository", where) : NULL;
@@ -104,6 +125,8 @@ enum err_code backup_check_machine(const struct setup *s, const json_t *section,
 	char program[LIMIT_PATH];
 	if (repository == NULL)
 		return ERR_OK;
+	if (repository[0] == '/' && check_responds(repository, err) != ERR_OK)
+		return err->code;
 	if (repository[0] == '/' && access(repository, W_OK | X_OK) < 0)
 		return err_set(err, ERR_SYS, 0,
 			"%s cannot write to the backup repository %s (%s): all nodes must share that directory",
@@ -128,6 +151,8 @@ static enum err_code check_source(
 		return ERR_OK;
 	snprintf(path, sizeof(path), "%s/backup/%s/backup.info", directory_of(source),
 		source->stanza);
+	if (check_responds(path, err) != ERR_OK)
+		return err->code;
 	if (access(path, R_OK) < 0)
 		return err_set(err, ERR_SYS, 0,
 			"%s cannot read %s (%s): --from-stanza names the original in its repository",
@@ -152,6 +177,8 @@ static enum err_code check_stanza_is_free(
 	if (s->o.adopt || directory_of(own) == NULL)
 		return ERR_OK;
 	snprintf(path, sizeof(path), "%s/backup/%s/backup.info", directory_of(own), own->stanza);
+	if (check_responds(path, err) != ERR_OK)
+		return err->code;
 	if (access(path, F_OK) < 0)
 		return ERR_OK;
 	return err_set(err, ERR_CONFLICT, 0,
@@ -197,7 +224,8 @@ enum err_code backup_check_first(struct setup *s, json_t *section, bool own_stan
 			"the cluster's configuration sets %s, which --backup must set: remove that setting first",
 			rival);
 	enum err_code rc = backup_settings_read(tree, &set, err);
-	if (rc == ERR_OK && !own_stanza && check_stanza_is_free(s, &set.own, err) != ERR_OK)
+	if (rc == ERR_OK && !own_stanza &&
+		(rc = check_stanza_is_free(s, &set.own, err)) == ERR_CONFLICT)
 		rc = err_set(err, ERR_CONFLICT, 0,
 			"the repository has the stanza %s of another cluster: also give backup.stanza=NAME",
 			set.own.stanza);
