@@ -22,6 +22,7 @@
 #define ROUTE	   "/pgregent/backup"
 #define REQUEST_MS 40000
 #define SILENCE_MS 60000
+#define NOTICE_MS  15000 /* a list reads WAL for up to 10 s */
 
 static json_t *request(struct ctl *c, const json_t *member, json_t *body, int64_t wait_ms)
 {
@@ -230,9 +231,29 @@ static void print_verification(const struct ctl *c, const json_t *record)
 			member_str(record, "failed_on"), c->prog);
 }
 
+static void on_slow_list(struct loop *l, void *member)
+{
+	(void)l;
+	fprintf(stderr,
+		"Waiting for %s to read the backup repository. If that is on a share, check its mount. Ctrl-C is safe.\n",
+		member_str(member, "name"));
+}
+
+/* The member limits each run of pgBackRest. A script that reads JSON gets no notice. */
+static json_t *request_list(struct ctl *c, const json_t *member, const char *format)
+{
+	struct loop_timer notice = { 0 };
+	if (!str_eq(format, "json"))
+		loop_timer_set(&c->loop, &notice, clock_boot_ms() + NOTICE_MS, on_slow_list,
+			(void *)member);
+	json_t *doc = request(c, member, json_pack("{s:s}", "action", "list"), 0);
+	loop_timer_stop(&c->loop, &notice);
+	return doc;
+}
+
 static void list(struct ctl *c, const json_t *member, const char *format)
 {
-	json_auto_t *doc = request(c, member, json_pack("{s:s}", "action", "list"), 0);
+	json_auto_t *doc = request_list(c, member, format);
 	json_t *span, *spans = json_object_get(doc, "recoverable");
 	size_t i;
 	json_object_del(doc, "outcome");

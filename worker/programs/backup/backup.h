@@ -273,6 +273,8 @@ void stanza_need(struct job *j, struct repo *out);
 void step_new_repository(struct job *j);
 
 /* push.c */
+/* From here on, a repository that hangs holds a shutdown of PostgreSQL only for a limited time. */
+void push_bound_shutdown(const struct job *j, const char *file);
 void step_push(struct job *j, const char *file);
 void push_note_error(const struct job *j, const char *error); /* "" = it has succeeded */
 

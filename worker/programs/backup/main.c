@@ -207,6 +207,7 @@ int main(int argc, char **argv)
 	if (argc == 4 && strcmp(argv[1], BACKUP_PUSH_STEP) == 0) {
 		read_request(&self.job, argv[2]);
 		self.pushes = true;
+		push_bound_shutdown(&self.job, argv[3]);
 		passphrase_choose(&self.job, BACKUP_REQUEST_OWN, ASK_S);
 		step_push(&self.job, argv[3]);
 		step_respond(STEP_OUTCOME_OK, "");
@@ -227,6 +228,8 @@ int main(int argc, char **argv)
 	umask(027);
 	if (step->run == step_verify || step->run == step_autoverify)
 		scratch_guard(&self.job, step->run == step_autoverify);
+	if (step->run == step_list)
+		process_leave_stuck_descendants();
 	/* That step shuts its server down, where the others kill theirs. */
 	if (step->run != step_copy_serve)
 		process_own_descendants();

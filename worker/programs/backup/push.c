@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include "common/config/sections/backup.h"
+#include "common/core/clock.h"
 #include "common/core/duty.h"
 #include "common/core/runfile.h"
 #include "common/core/wait.h"
@@ -17,6 +18,9 @@
 #define VERDICT_MS     3000
 #define LOOK_MS	       20
 #define DIFFERENT_FILE "ERROR: [045]" /* the archive has this name with other content */
+/* A shutdown waits this long for one file, and a second more for each megabyte of it. */
+#define SHUTDOWN_S	   60
+#define SHUTDOWN_NOTICE_MS 5000
 
 /* A mount point can hide an older copy of the repository, which pgBackRest would accept when the
  * share is gone. That is checked for each file, because the worker reads the repository rarely. */
@@ -118,6 +122,53 @@ void push_note_error(const struct job *j, const char *error)
 	else if (runfile_write(dir, BACKUP_PUSH_ERROR_FILE, json_string_value(line),
 			 json_string_length(line), &err) != ERR_OK)
 		fprintf(stderr, "pgregent-backup: could not save the error: %s\n", err.text);
+}
+
+struct shutdown_wait {
+	const struct job *j;
+	const char *file;
+	int64_t limit_s, since_ms;
+	bool noticed;
+};
+
+/* The worker also archives for a stopped server, which has no postmaster.pid. */
+static bool holds_up_shutdown(const struct job *j)
+{
+	struct pg_control c = data_control(j->data.s);
+	return c.valid && c.state == PG_DB_SHUTDOWNED &&
+	       files_exist(path_of("%s/postmaster.pid", j->data.s).s);
+}
+
+static bool shutdown_is_overdue(void *arg)
+{
+	struct shutdown_wait *w = arg;
+	const char *place = request_text(w->j, BACKUP_REQUEST_PLACE);
+	int64_t now_ms = clock_boot_ms();
+	if (!holds_up_shutdown(w->j) || w->since_ms == 0)
+		w->since_ms = now_ms;
+	if (!w->noticed && now_ms - w->since_ms >= SHUTDOWN_NOTICE_MS) {
+		w->noticed = true;
+		fprintf(stderr,
+			"pgregent-backup: the shutdown waits for the backup repository (%s) to take %s, for up to %lld s\n",
+			place, w->file, (long long)w->limit_s);
+	}
+	if (now_ms - w->since_ms < w->limit_s * 1000)
+		return false;
+	fprintf(stderr,
+		"pgregent-backup: giving up on the backup repository (%s) after %lld s: %s and later WAL are not archived. The next primary archives them, or takes a backup\n",
+		place, (long long)w->limit_s, w->file);
+	return true;
+}
+
+/* The shutdown checkpoint is written by then, so the shutdown stays clean. The archiver exits
+ * without a retry when its command dies of a signal, and the file stays queued as after any
+ * failure. */
+void push_bound_shutdown(const struct job *j, const char *file)
+{
+	struct stat st;
+	int64_t megabytes = stat(file, &st) == 0 ? st.st_size >> 20 : 0;
+	process_watch(shutdown_is_overdue,
+		&(struct shutdown_wait){ .j = j, .file = file, .limit_s = SHUTDOWN_S + megabytes });
 }
 
 void step_push(struct job *j, const char *file)

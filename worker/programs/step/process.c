@@ -15,6 +15,15 @@
 #define KILL_PASSES_MAX 1000
 #define LOOK_MS		10
 #define OUTPUT_END	700
+#define WATCH_S		1
+#define KILL_LOOK_MS	2
+
+static bool leaves_stuck;
+
+void process_leave_stuck_descendants(void)
+{
+	leaves_stuck = true;
+}
 
 /* Kills this process's children until none is left. That reaches all descendants, because this
  * process is a subreaper and adopts the orphans. Must stay async-signal-safe. */
@@ -35,9 +44,11 @@ void process_kill_descendants(void)
 				continue;
 			}
 			if (pid > 1 && kill(pid, SIGKILL) == 0)
-				waitpid(pid, NULL, 0);
+				waitpid(pid, NULL, leaves_stuck ? WNOHANG : 0);
 			pid = 0;
 		}
+		if (leaves_stuck)
+			wait_sleep(KILL_LOOK_MS);
 	}
 }
 
@@ -70,6 +81,34 @@ void process_own_descendants(void)
 		;
 	process_kill_descendants();
 	_exit(WIFEXITED(status) ? WEXITSTATUS(status) : 1);
+}
+
+/* An alarm would not do: in a call into a share that hangs, a process runs no signal handler. */
+void process_watch(bool (*gives_up)(void *arg), void *arg)
+{
+	sigset_t exits, before;
+	int status = 0;
+	sigemptyset(&exits);
+	sigaddset(&exits, SIGCHLD);
+	if (prctl(PR_SET_CHILD_SUBREAPER, 1) < 0 || signal(SIGCHLD, SIG_DFL) == SIG_ERR ||
+		sigprocmask(SIG_BLOCK, &exits, &before) < 0)
+		fail("could not adopt child processes: %m");
+	pid_t child = fork(), ended;
+	if (child < 0)
+		fail_for_now("could not fork: %m");
+	if (child == 0) {
+		sigprocmask(SIG_SETMASK, &before, NULL);
+		return;
+	}
+	while ((ended = waitpid(child, &status, WNOHANG)) == 0) {
+		if (sigtimedwait(&exits, NULL, &(struct timespec){ .tv_sec = WATCH_S }) > 0 ||
+			!gives_up(arg))
+			continue;
+		process_leave_stuck_descendants();
+		process_kill_descendants();
+		_exit(128 + SIGKILL);
+	}
+	_exit(ended < 0 ? 1 : WIFEXITED(status) ? WEXITSTATUS(status) : 128 + WTERMSIG(status));
 }
 
 /* Raises the buffer's size limit to fit all output, because truncated output could be misread. */

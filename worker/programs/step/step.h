@@ -62,6 +62,14 @@ json_t *text_json(const char *text); /* one line of valid UTF-8, cut if it is lo
 /* Makes sure that all descendants are killed when this program exits or is killed. */
 void process_own_descendants(void);
 void process_kill_descendants(void);
+/* On some file systems not even SIGKILL ends a call that hangs. After this, such a descendant is
+ * awaited only for seconds. It is for steps that leave nothing behind which a later one could meet.
+ */
+void process_leave_stuck_descendants(void);
+/* Forks, and returns only in the child. The parent exits with the child's status, and asks gives_up
+ * each second until then. If that returns true, it kills all descendants, and exits like a shell
+ * whose command was killed by a signal. */
+void process_watch(bool (*gives_up)(void *arg), void *arg);
 /* Returns a NULL-terminated argv: `count` strings of `first`, then the NULL-terminated list `more`.
  * The caller frees the array. */
 const char **process_arguments(const char *const *first, size_t count, const char *const *more);
