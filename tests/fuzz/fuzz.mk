@@ -5,6 +5,7 @@ FUZZ_A   := $(SUP_A) $(FENCE_A) $(API_A) $(FILES_A) $(HEARTBEAT_A) $(A_WORKER)
 
 $(patsubst %,%.linked.o,$(filter $(B)/tests/fuzz/fuzz_ipc_%,$(FUZZ_BIN))): $(FUZZ_LIB)/conversation.o
 $(patsubst %,%.linked.o,$(filter $(B)/tests/fuzz/fuzz_dcs_%,$(FUZZ_BIN))): $(FUZZ_LIB)/dcs_script.o
+$(B)/tests/fuzz/fuzz_report_logs.linked.o: $(B)/ctl/commands/report/rows.o $(B)/ctl/commands/report/log_formats.o
 
 # A target and the product are linked first, without libFuzzer, whose own calls must not be wrapped. The first definition of a
 # function is used: that of the target, then that of the sandbox, then the product's. Each __wrap_NAME among them gets its --wrap.
