@@ -1,5 +1,6 @@
 """A target gives the cluster as it was then: with what was dropped later, and also if no commit follows it."""
 import datetime
+import glob
 import os
 import re
 import signal
@@ -102,6 +103,8 @@ def test_what_was_dropped_after_the_target_is_back(backups):
     assert "has no backup 20010101-000000F" in b.ctl("restore", "--to", "20010101-000000F", status=1)
     b.ctl("restore", "--to", drop_commit, "--timeline", "1", "--force")
     b.wait_rows([1, 2, 3]).sql("CREATE TABLE there TABLESPACE far AS SELECT 1")
+    # Until then the archive's newest timeline is the abandoned one, whose backup lacks that tablespace.
+    wait_until(lambda: glob.glob(b.section["repository"] + "/archive/*/*/00000005.history"), BOUND, "the new timeline is archived")
     b.ctl("backup", "verify")
 
 
