@@ -24,7 +24,7 @@ def a_commit_whose_wait_was_cancelled(c, op):
     wait_until(lambda: health(op)["data_loss"]["synchronous"], BOUND, "a standby is synchronous")
     with frozen(pid_of(n1, "walreceiver")), contextlib.closing(connect(n0)) as session:
         commit = aside(session.cursor().execute, "CREATE TABLE cancelled ()")
-        wait_until(lambda: n0.sql("SELECT 1 FROM pg_stat_activity WHERE wait_event = 'SyncRep'"), BOUND, "the commit waits")
+        wait_until(lambda: n0.sql("SELECT 1 FROM pg_stat_activity WHERE wait_event = 'SyncRep' AND query ~ '^CREATE'"), BOUND, "the commit waits")
         os.kill(session.get_backend_pid(), signal.SIGINT)
         commit.join(BOUND)
         op.finds("wal_unconfirmed", n0, "no synchronous standby has confirmed", "a failover would lose it")

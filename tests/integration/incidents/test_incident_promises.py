@@ -180,7 +180,7 @@ def test_neither_writes_nor_reboot_is_yes_while_a_commit_waits(make):
     c, op = start(make, 3, synchronous_mode="quorum")
     n0, n1, n2 = c.members
     may_reboot(op)
-    waits = "SELECT 1 FROM pg_stat_activity WHERE wait_event = 'SyncRep' AND clock_timestamp() - query_start > '1.5 s'"
+    waits = "SELECT 1 FROM pg_stat_activity WHERE wait_event = 'SyncRep' AND query ~ '^CREATE' AND clock_timestamp() - query_start > '1.5 s'"
     with frozen(pid_of(n1, "walreceiver")), frozen(pid_of(n2, "walreceiver")):
         commit = aside(connect(n0).cursor().execute, "CREATE TABLE waits ()")
         wait_until(lambda: n0.sql(waits), BOUND, "the commit waits")

@@ -67,7 +67,7 @@ def commit_waits(m):
         wait_until(lambda: conn.poll() == psycopg2.extensions.POLL_OK, 10, "connected")
         cursor = conn.cursor()
         cursor.execute("INSERT INTO probe VALUES (1, 'waits')")
-        waiting = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'"
+        waiting = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep' AND query ~ '^INSERT'"
         wait_until(lambda: m.sql(waiting) == [(1,)] or conn.poll() == psycopg2.extensions.POLL_OK, 10, "the commit waits or returns")
         lsn = m.sql("SELECT pg_current_wal_flush_lsn()")[0][0]
         wait_until(lambda: m.sql("SELECT bool_or(flush_lsn >= '%s') FROM pg_stat_replication" % lsn) == [(True,)], 10, "the WAL was received")

@@ -94,7 +94,8 @@ def crash(m: Member, kind: str) -> None:
 
 
 def waiting(m: Member) -> list[int]:
-    return [pid for pid, in own(m, "SELECT pid FROM pg_stat_activity WHERE wait_event = 'SyncRep'")]
+    """The backends whose commits wait, without that of the agent's own test commit."""
+    return [pid for pid, in own(m, "SELECT pid FROM pg_stat_activity WHERE wait_event = 'SyncRep' AND query !~ 'pg_logical_emit_message'")]
 
 
 def run_aside(m: Member, *statements: str, session: Optional[connection] = None, **options: Any) -> list[str]:
