@@ -40,7 +40,10 @@ enum err_code runfile_write_even_if_full(
 		!str_format(path, sizeof(path), "%s/%s", dir, name))
 		return rc;
 	AUTO_FD fd = open(path, O_WRONLY | O_NOFOLLOW | O_CLOEXEC);
-	if (fd < 0 || write(fd, text, len) != (ssize_t)len || ftruncate(fd, (off_t)len) < 0)
+	/* A text that needs more space must fail before it has replaced a part of the old one. */
+	if (fd < 0 || (len > 0 && posix_fallocate(fd, 0, (off_t)len) != 0))
+		return rc;
+	if (write(fd, text, len) != (ssize_t)len || ftruncate(fd, (off_t)len) < 0)
 		return rc;
 	*err = (struct err)ERR_INIT;
 	return ERR_OK;

@@ -9,7 +9,7 @@ void runfile_boot_id(char out[static 64]);
 MUST_USE enum err_code runfile_write(
 	const char *dir, const char *name, const char *text, size_t len, struct err *err);
 /* The same, but on a full volume it overwrites the file in place, which needs no new space if the
- * text has not grown. The file may then be incomplete during the call, and after an error. */
+ * text has not grown. A reader may then see a mix of both texts during the call. */
 MUST_USE enum err_code runfile_write_even_if_full(
 	const char *dir, const char *name, const char *text, size_t len, struct err *err);
 MUST_USE enum err_code runfile_read(
